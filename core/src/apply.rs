@@ -247,6 +247,11 @@ impl Applier {
             Payload::Empty => return Ok(without_result(Change::TermStarted)),
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes).map_err(unreadable)?;
+                if command.header.id == RequestId::default() {
+                    // It is from a forced start. No leader has logged it, so the last time is not its own.
+                    state.kv.stamps.clock.stop();
+                }
+
                 self.reporter.begin_conf(state, &command);
                 let applied = apply_conf(state, index, term, command);
                 if let Change::Conf(command) = &applied.change {

@@ -46,16 +46,33 @@ pub struct Position {
     pub sub: u32,
     /// The number of the next change of users, roles or members.
     pub admin_number: u64,
+    /// The times with which the previous change of each kind was logged, or 0. After a return to an older copy, other
+    /// changes get the same numbers, but not the same times.
+    pub revision_ms: i64,
+    pub admin_ms: i64,
 }
 
 impl Position {
     /// Revision 1 is the empty store.
-    pub const FIRST: Position = Position { revision: Revision(2), sub: 0, admin_number: 0 };
+    pub const FIRST: Position =
+        Position { revision: Revision(2), sub: 0, admin_number: 0, revision_ms: 0, admin_ms: 0 };
 
-    /// Whether the trail of this state has reached the position.
+    /// Whether the trail of this state has led to the position, as far as it still has the changes before it.
     pub fn is_within(self, state: &State) -> bool {
-        (Position::FIRST.revision..=state.kv.current().next()).contains(&self.revision)
-            && self.admin_number <= state.kv.stamps.administration.numbers().end
+        let Stamps { revisions, administration, .. } = &state.kv.stamps;
+        let is_reached = (Position::FIRST.revision..=state.kv.current().next()).contains(&self.revision)
+            && self.admin_number <= administration.numbers().end;
+        if !is_reached {
+            return false;
+        }
+
+        let last_revision = if self.sub > 0 { self.revision } else { self.revision.previous() };
+        let revision_ms = revisions.get(last_revision).map(|row| row.unix_ms);
+        let admin_ms = self.admin_number.checked_sub(1).and_then(|last| administration.logged_ms(last));
+
+        let agree =
+            |given_ms: i64, own_ms: Option<i64>| given_ms == 0 || own_ms.is_none_or(|it| it == given_ms);
+        agree(self.revision_ms, revision_ms) && agree(self.admin_ms, admin_ms)
     }
 }
 
@@ -101,15 +118,17 @@ pub fn trail(state: &State, mut position: Position) -> Vec<(TrailEntry, Position
 
         let entry = if lost_count > 0 {
             position.admin_number += lost_count;
+            position.admin_ms = 0;
             TrailEntry::LostAdminChanges { count: lost_count }
         } else if let Some(change) = next_admin_change
             .take_if(|change| change.revision < if is_in_gap { position.revision } else { next_revision })
         {
+            position.admin_ms = administration.logged_ms(position.admin_number).unwrap_or(0);
             position.admin_number += 1;
             TrailEntry::Admin(change)
         } else if is_in_gap {
             let from = position.revision;
-            position = Position { revision: compacted, sub: 0, ..position };
+            position = Position { revision: compacted, sub: 0, revision_ms: 0, ..position };
             TrailEntry::CompactedRevisions { from, until: compacted.previous() }
         } else if let Some(record) = records.next() {
             // A position after the whole revision is not affected by its compaction.
@@ -122,6 +141,7 @@ pub fn trail(state: &State, mut position: Position) -> Vec<(TrailEntry, Position
             while rows.next_if(|row| row.revision < revision).is_some() {}
             let row = rows.peek().filter(|row| row.revision == revision);
             let stamp = row.map(|row| state.kv.stamps.of_row(row.clone()));
+            position.revision_ms = row.map_or(0, |row| row.unix_ms);
             key_bytes += record.key.len();
             TrailEntry::Key { revision, key: record.key.into(), is_deletion: record.is_tombstone(), stamp }
         } else {
@@ -130,4 +150,39 @@ pub fn trail(state: &State, mut position: Position) -> Vec<(TrailEntry, Position
         page.push((entry, position));
     }
     page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stamp::{Client, Detail, LeaderTime};
+
+    #[test]
+    fn trail_counts_the_changes_of_roles_that_are_no_longer_kept() {
+        const ADDED_COUNT: u64 = 10_000;
+        let mut state = State::new();
+        let stamps = &mut state.kv.stamps;
+        stamps.clock.advance(LeaderTime::new(1_800_000_000_000, 0, false), Revision(2));
+        for number in 0..ADDED_COUNT {
+            let details = [Detail::new("role", format!("{number:0100}"))];
+            stamps.add_admin_change(Revision(1), &Client::new(String::new(), None), "role add", &details);
+        }
+
+        let mut entries = Vec::new();
+        let mut position = Position::FIRST;
+        while let page @ [.., (_, last)] = &trail(&state, position)[..] {
+            assert!(page.len() <= PAGE_ENTRIES_MAX);
+            entries.extend(page.iter().map(|(entry, _)| entry.clone()));
+            position = *last;
+        }
+
+        let [TrailEntry::LostAdminChanges { count }, kept @ ..] = &entries[..] else {
+            panic!("the trail begins with {:?}", entries.first())
+        };
+        let roles = kept.iter().map(|entry| match entry {
+            TrailEntry::Admin(change) => change.details[0].value.clone(),
+            other => panic!("{other:?} is no change of a role"),
+        });
+        assert!(roles.eq((*count..ADDED_COUNT).map(|number| format!("{number:0100}").into_bytes())));
+    }
 }

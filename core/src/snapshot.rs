@@ -2,7 +2,8 @@
 //!
 //! Leases, members, users, alarms and the ids of applied proposals are copied when a checkpoint starts. The key history
 //! up to that revision follows in slices, in revision order. Meanwhile the node postpones compactions, so that the
-//! history stays complete. The stamps of its revisions come last, since the data does not depend on them. The keys attached to leases are restored from the keys themselves.
+//! history stays complete. The stamps of its revisions come last, since the data does not depend on them. The
+//! keys attached to leases are restored from the keys themselves.
 
 use bytes::{Bytes, BytesMut};
 use std::ops::ControlFlow;

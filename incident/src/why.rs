@@ -34,6 +34,8 @@ pub struct Answer {
     pub evidence: Vec<(i64, String)>,
     /// What cannot be known, and why.
     pub gaps: Vec<String>,
+    /// The changes of keys that the sentences name, each as a JSON object.
+    pub changes: Vec<String>,
     /// `None`: nothing has happened.
     pub(crate) subject: Option<Subject>,
 }

@@ -20,16 +20,22 @@ pub use advice::Help;
 pub use combination::Combination;
 pub use mishap::Mishap;
 pub use volume::Volume;
+pub use world::Clocks;
 
 use crate::rng::Rng;
 use crate::small::{Outcome, Transcript};
 
 /// Returns the mishaps of the run.
 pub fn run(seed: u64, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
+    run_with(seed, Clocks::Right, transcript)
+}
+
+/// Like `run`. With other clocks, a seed has another log, and so another course.
+pub fn run_with(seed: u64, clocks: Clocks, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
     if Rng::named(seed, "beyond").chance(0.1) {
-        return beyond::run(seed, transcript).map(|()| Vec::new());
+        return beyond::run(seed, clocks, transcript).map(|()| Vec::new());
     }
-    story::run(seed, transcript)
+    story::run(seed, clocks, transcript)
 }
 
 /// Ends the run, because it has broken a rule of this check. `World::run` catches that.

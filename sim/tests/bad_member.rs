@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_report::{Group, or_skip, show};
-use holdfast_sim::bad_member::{self, Combination, Help, Mishap};
+use holdfast_sim::bad_member::{self, Clocks, Combination, Help, Mishap};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::small::Transcript;
 use holdfast_sim::threads::{map, processor_count};
@@ -12,8 +12,8 @@ use holdfast_sim::threads::{map, processor_count};
 const SEEDS: u64 = 400;
 const COMBINATIONS_OF_FIVE: u64 = 1000;
 
-fn mishaps_of(seed: u64) -> Vec<Mishap> {
-    bad_member::run(seed, &Transcript::new(false))
+fn mishaps_with(clocks: Clocks, seed: u64) -> Vec<Mishap> {
+    bad_member::run_with(seed, clocks, &Transcript::new(false))
         .unwrap_or_else(|violation| panic!("{seed:#x}: {violation:?}"))
 }
 
@@ -23,7 +23,7 @@ fn every_mishap_happens_within_the_seeds_of_a_test() {
     let mut missing: BTreeSet<Mishap> = Mishap::COMMON.into_iter().chain([Mishap::EarlyCopy]).collect();
 
     for number in 0..SEEDS {
-        let happened = mishaps_of(derive(base, number));
+        let happened = mishaps_with(Clocks::Right, derive(base, number));
         missing.retain(|mishap| !happened.contains(mishap));
         if missing.is_empty() {
             return;
@@ -80,6 +80,9 @@ fn every_combination_of_volumes_has_a_way_out() {
 
 #[test]
 fn seeds_that_have_found_bugs_pass() {
+    // Only without clocks do these seeds take the course in which they found their bugs.
+    let mishaps_of = |seed| mishaps_with(Clocks::Missing, seed);
+
     // Intact members gave way to an unused forced cluster while one of them still doubted a torn append.
     assert_eq!(mishaps_of(18_087_643_757_699_804_347), [Mishap::Forced]);
 

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use holdfast_report::is_linux;
 use holdfast_tests::cluster::ProcessCluster;
@@ -136,6 +135,8 @@ fn wrong_clock_spoils_only_the_times_of_its_own_run() {
         run_ok(&server, &["put", "k", "before"]);
         let before = now();
         assert_eq!(at(&server, &before), "k\nbefore\n");
+        // A time has a revision only between two changes whose times are right.
+        run_ok(&server, &["put", "k", "last"]);
 
         server.set_variable("LD_PRELOAD", &library.to_string_lossy());
         restart(&mut server);
@@ -148,6 +149,6 @@ fn wrong_clock_spoils_only_the_times_of_its_own_run() {
         run_ok(&server, &["put", "k", "after"]);
         assert_eq!(at(&server, &now()), "k\nafter\n");
         assert_eq!(at(&server, &before), "k\nbefore\n");
-        assert!(at(&server, &during).contains("the leader's clock was set around"));
+        assert!(at(&server, &during).contains("the leader's clock was wrong or was set"));
     }
 }

@@ -213,11 +213,19 @@ fn times_of_the_earlier_server_stay_readable_and_its_changes_have_no_author() {
     server.set_program(Program::holdfast());
     server.spawn();
     server.wait_ready();
+    block_until("the cluster has its state version", || {
+        server.log().contains("updated the version of the cluster's state")
+    });
+    // Nothing is written or asked in this time, which belongs to the log nevertheless.
+    std::thread::sleep(Duration::from_secs(1));
+    let quiet = now();
+    ctl(&server, &["put", "old", "third"]);
+    assert_eq!(ctl(&server, &["get", "old", "--at", &quiet]), "old\nsecond\n");
+    assert!(ctl(&server, &["blame", "old", "--rev=3"]).contains("not recorded"));
     ctl(&server, &["put", "new", "third"]);
 
     assert_eq!(ctl(&server, &["get", "old", "--at", &times[0]]), "old\nfirst\n");
     assert_eq!(ctl(&server, &["get", "new", "--at", &now()]), "new\nthird\n");
-    assert!(ctl(&server, &["blame", "old"]).contains("not recorded"));
     assert!(ctl(&server, &["blame", "new"]).contains("127.0.0.1:"));
 }
 

@@ -231,17 +231,16 @@ impl Node {
         self.requests.renewals.clear();
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         if !self.integrity.is_unchecked() {
-            let has_leader = view.consensus.leader().is_some();
-            if self.phase == (Phase::Starting { proposed_at: None })
-                && has_leader
-                && view.consensus.is_booted()
-            {
-                // This precedes the publication, so the changes of the first clients have stamps.
-                self.cluster.versions.offer_state_version(turn, view, &mut self.requests.proposals, true);
+            if self.phase == (Phase::Starting { proposed_at: None }) && view.consensus.is_booted() {
+                // This precedes the publication, so the first clients find the newest version, and their changes have
+                // stamps.
+                let proposals = &mut self.requests.proposals;
+                let may_report = proposals.stamper.has_clock();
+                self.cluster.versions.offer_state_version(turn, view, proposals, may_report);
             }
             self.phase.publish(turn, view, &mut self.requests.proposals);
         }
-        self.requests.proposals.propose_wanted_time(turn, view.consensus.leader().is_some());
+        self.requests.proposals.propose_wanted_time(turn, view.consensus);
         self.requests.repeat_next_change(turn.now, view, &self.cluster);
         self.etcd_move.take_over(turn, view, &mut self.requests.proposals);
         self.requests.send_promotions(turn, view, &self.cluster);

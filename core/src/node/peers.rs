@@ -65,11 +65,7 @@ impl Node {
             // Reports of unknown members are not kept.
             PeerMessage::StateVersion { .. } | PeerMessage::Release { .. }
                 if self.machine.state.members.get(from).is_none() => {}
-            PeerMessage::StateVersion { state_version } => {
-                self.cluster.versions.state_versions.insert(from, (state_version, turn.now));
-                let view = &View::new(&self.config, &self.machine, &self.consensus);
-                self.cluster.versions.offer_state_version(turn, view, &mut self.requests.proposals, false);
-            }
+            PeerMessage::StateVersion { state_version } => self.on_state_version(turn, from, state_version),
             PeerMessage::Release { version } => {
                 self.cluster.versions.releases.insert(from, (version, turn.now));
             }
@@ -100,6 +96,16 @@ impl Node {
                     leadership.snapshots.on_ack(&mut self.consensus, from, transfer, next);
                 }
             }
+        }
+    }
+
+    fn on_state_version(&mut self, turn: &mut Turn<'_>, from: MemberId, state_version: u32) {
+        self.cluster.versions.state_versions.insert(from, (state_version, turn.now));
+
+        // Until the next tick, changes would get no stamps.
+        if self.requests.proposals.stamper.has_clock() {
+            let view = &View::new(&self.config, &self.machine, &self.consensus);
+            self.cluster.versions.offer_state_version(turn, view, &mut self.requests.proposals, false);
         }
     }
 }

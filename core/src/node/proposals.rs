@@ -26,6 +26,7 @@ use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::holdings::Holdings;
 use crate::members::Members;
 use crate::peer::{Caller, PeerMessage, Proposal};
+use crate::raft::Consensus;
 use crate::request::Identity;
 use crate::seen::AppliedRequests;
 use crate::state::State;
@@ -175,8 +176,8 @@ impl Proposals {
     }
 
     /// Queues a command without an effect, if the program wants the leader's time in the log.
-    pub fn propose_wanted_time(&mut self, turn: &Turn<'_>, has_leader: bool) {
-        if self.stamper.takes_wish_for_time() && has_leader {
+    pub fn propose_wanted_time(&mut self, turn: &Turn<'_>, consensus: &Consensus) {
+        if self.stamper.takes_wish_for_time(consensus.is_leader()) && consensus.leader().is_some() {
             self.propose_own(turn, Action::LeaseCheckpoint { term: Term(0), items: Vec::new() });
         }
     }

@@ -14,6 +14,8 @@ use crate::footprint::block_bytes;
 /// Part of the rules for the state: all members must drop the same changes.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 
+const WAS_CHECKED: &str = "it was checked or written by this process";
+
 /// A change of users, roles or members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -66,8 +68,18 @@ impl Administration {
     }
 
     pub fn get(&self, number: u64, clock: &LogClock) -> Option<AdminChange> {
-        let bytes = self.encoded.get(usize::try_from(number.checked_sub(self.dropped_count)?).ok()?)?;
-        Some(decode_change(bytes, clock).expect("it was checked or written by this process"))
+        Some(decode_change(self.bytes_of(number)?, clock).expect(WAS_CHECKED))
+    }
+
+    /// The time with which a change was logged, whether or not it counts.
+    pub(crate) fn logged_ms(&self, number: u64) -> Option<i64> {
+        let (_, reading) = decode_moment(&mut self.bytes_of(number)?).expect(WAS_CHECKED);
+        Some(reading.unix_ms)
+    }
+
+    fn bytes_of(&self, number: u64) -> Option<&[u8]> {
+        let index = usize::try_from(number.checked_sub(self.dropped_count)?).ok()?;
+        self.encoded.get(index).map(Box::as_ref)
     }
 
     pub(super) fn push(
@@ -128,10 +140,15 @@ impl Administration {
     }
 }
 
+/// Takes the first fields of a change: the revision before it, and its time.
+fn decode_moment(bytes: &mut &[u8]) -> Result<(Revision, Reading), DecodeError> {
+    let revision = Revision(take_short(bytes)?.cast_signed());
+    Ok((revision, Reading { era: take_short(bytes)?, unix_ms: take_short(bytes)?.cast_signed() }))
+}
+
 fn decode_change(mut bytes: &[u8], clock: &LogClock) -> Result<AdminChange, DecodeError> {
     let bytes = &mut bytes;
-    let revision = Revision(take_short(bytes)?.cast_signed());
-    let reading = Reading { era: take_short(bytes)?, unix_ms: take_short(bytes)?.cast_signed() };
+    let (revision, reading) = decode_moment(bytes)?;
     let author = Author { cause: Cause::Request, client: Client::decode(bytes)? };
     let operation = take_name(bytes)?.to_owned();
 

@@ -156,9 +156,12 @@ impl LogClock {
         if let Some(earlier) =
             may_be_other_clock.then(|| self.era_of_clock(time, step_ms, is_other_clock)).flatten()
         {
+            self.prolong_last_era(time.passed_ms);
             self.begin_era(next, time.unix_ms.max(earlier.until_ms), earlier.offset_ms);
         } else if is_other_clock {
-            self.begin_era(next, time.unix_ms, (era.offset_ms + step_ms).clamp(-MS_MAX, MS_MAX));
+            let offset_ms = (era.offset_ms + step_ms).clamp(-MS_MAX, MS_MAX);
+            self.prolong_last_era(time.passed_ms);
+            self.begin_era(next, time.unix_ms, offset_ms);
         } else if self.has_missed_revision {
             self.begin_era(next, time.unix_ms.max(era.until_ms), era.offset_ms);
         } else if let Some(era) = self.eras.back_mut() {
@@ -179,6 +182,13 @@ impl LogClock {
             is_near && continues && (is_certain || era.until_ms > current.until_ms)
         });
         candidates.min_by_key(error_ms).cloned()
+    }
+
+    /// Adds the time without changes before a step, for which the era's last revision is then known.
+    fn prolong_last_era(&mut self, passed_ms: i64) {
+        if let Some(era) = self.eras.back_mut().filter(|_| !self.has_missed_revision) {
+            era.until_ms = (era.until_ms + passed_ms).min(MS_MAX);
+        }
     }
 
     fn begin_era(&mut self, first: Revision, unix_ms: i64, offset_ms: i64) {

@@ -51,8 +51,6 @@ If the expiry of a lease has deleted a key, Holdfast tells root so on standard e
 async fn history(parsed: &ParsedArgs) -> CommandResult {
     let range = range_of(parsed, parsed.get(PREFIX))?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let reader = StampReader { client: &client, range: &range, timeout: parsed.get(COMMAND_TIMEOUT) };
-
     let mut found = client.bounded(read(&client, range.clone())).await??;
     let mut deletions = deletions::find(&found.events);
     let limit = usize::try_from(parsed.get(LIMIT)).unwrap_or(0);
@@ -64,6 +62,7 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
     }
 
     if parsed.get(WHO) {
+        let reader = StampReader { client: &client, range: &range, timeout: parsed.get(COMMAND_TIMEOUT) };
         print_with_stamps(&printer, &reader, &found).await?;
     } else {
         printer.print(&found)?;
@@ -71,19 +70,13 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
 
     let first = found.events.first().map_or(0, |event| event.kv.mod_revision);
     deletions.retain(|deletion| deletion.revision >= first && (parsed.get(WHY) || deletion.lease != Some(0)));
-    let explained = deletions::explain(&client, &deletions, parsed.get(WHY)).await;
-    let mut lines = explained.clone().unwrap_or_default();
-    if parsed.get(WHY) {
-        lines.extend(deletions::authors(&reader, &deletions).await);
-        lines.sort_by_key(|(revision, _)| *revision);
-    }
-    lines.iter().for_each(|(revision, text)| print_error_line(&format!("revision {revision}: {text}")));
-
-    match explained {
-        Err(error) if parsed.get(WHY) => Err(super::journal::explained(error)),
+    match deletions::explain(&client, &deletions, parsed.get(WHY)).await {
+        Ok(lines) => lines.iter().for_each(|line| print_error_line(line)),
+        Err(error) if parsed.get(WHY) => return Err(super::journal::explained(error)),
         // etcd has no timeline, and only root may read that of Holdfast.
-        _ => Ok(()),
+        Err(_) => {}
     }
+    Ok(())
 }
 
 /// The range in the arguments: a key, a prefix, or a key and the end of its range.

@@ -111,8 +111,7 @@ pub fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, String> {
 
 /// Formats a time in UTC.
 pub fn time_text(unix_ms: i64) -> String {
-    let time = DateTime::from_timestamp_millis(unix_ms).unwrap_or_default();
-    time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
+    holdfast_api::clock::time_text(unix_ms)
 }
 
 #[cfg(test)]

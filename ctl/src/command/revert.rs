@@ -21,6 +21,7 @@ use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
+use crate::go::json;
 use crate::output::{print_error_line, print_line};
 use crate::terminal;
 use crate::undo::commit::{bytes_max, commit, is_too_large};
@@ -44,7 +45,7 @@ pub static SPEC: Spec = Spec::leaf("revert <key>", "Puts keys back as they were 
 
 The command shows its plan, and asks. It then creates the keys that were deleted, changes values back, and deletes
 the keys that are newer. These are ordinary writes with new revisions, so watchers see them. With Holdfast, the
-plan also shows whose changes it undoes.
+command also shows whose changes it undoes, on standard error. `--dry-run -w json` lists each of them.
 
 Keys that have a lease, or had one, stay as they are. So does a key that changes after the plan was made; the exit
 code is then 1. A plan that exceeds --max-request-bytes needs several transactions. If it is interrupted, run the
@@ -102,13 +103,20 @@ async fn revert(parsed: &ParsedArgs) -> CommandResult {
             "Warning: the earlier keys are those of another cluster, or of this one before a restore.",
         );
     }
+
+    // The revisions of another cluster mean nothing in this one.
+    let after_revision = if is_same_cluster { earlier.revision } else { 0 };
+    if prints_json(parsed) {
+        let object = authors::add_json(plan.json(earlier.revision), &revert, &plan, after_revision).await?;
+        return print_line(&json::printable(&object.to_string()));
+    }
+
     plan.print(earlier.revision, if parsed.get(DRY_RUN) { usize::MAX } else { LISTED_MAX })?;
     if plan.writes.is_empty() {
         return print_line("There is nothing to write.");
     }
 
-    // The revisions of another cluster mean nothing in this one.
-    authors::print(&revert, &plan, if is_same_cluster { earlier.revision } else { 0 }).await?;
+    authors::print(&revert, &plan, after_revision).await;
     revert.write(&plan, &earlier.flags).await
 }
 
@@ -120,10 +128,17 @@ fn check_flags(parsed: &ParsedArgs, goal: Goal) -> CommandResult {
     if !parsed.is_on_command_line(FROM) {
         parsed.refuse_flags(&of_archives, "--from")?;
     }
-    if parsed.get(globals::WRITE_OUT) != "simple" {
-        return Err(Exit::new(Code::BadFeature, "revert has only the simple output format"));
+    if parsed.get(globals::WRITE_OUT) != "simple" && !prints_json(parsed) {
+        return Err(Exit::new(
+            Code::BadFeature,
+            "revert has only the simple output format, and JSON with --dry-run",
+        ));
     }
     Ok(())
+}
+
+fn prints_json(parsed: &ParsedArgs) -> bool {
+    parsed.get(globals::WRITE_OUT) == "json" && parsed.get(DRY_RUN)
 }
 
 impl Revert<'_> {

@@ -38,7 +38,8 @@ impl Printable for Answer {
             .text("answer", &self.sentences.join(" "))
             .text("remedy", self.remedy.as_deref().unwrap_or_default())
             .list("not_known", self.gaps.iter().map(|gap| string(gap)))
-            .list("evidence", evidence);
+            .list("evidence", evidence)
+            .list("changes", &self.changes);
         Ok(object.to_string())
     }
 }

@@ -16,7 +16,7 @@ use crate::output::screen::plain;
 pub const NEEDS_ROOT: &str = "Only a user with the role root can see authors.";
 
 pub const UNSUPPORTED: &str = "this server does not record the times and authors of changes: it is an etcd, \
-                               or an earlier release of Holdfast";
+                               a gRPC proxy, or an earlier release of Holdfast";
 
 /// The time and the author, or why they are missing.
 pub fn stamp(stamp: &Stamp) -> String {

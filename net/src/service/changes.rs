@@ -72,8 +72,9 @@ impl pb::changes_server::Changes for ChangesService {
         let page = read_state(core_handle, move |state| read_page(state, after)).await?;
         let Some(Page { trail, entries }) = page? else {
             core_handle.want_time();
-            return Err(Status::unavailable(
-                "holdfast: the trail begins when all members of the cluster run a release that records it",
+            // Clients repeat a request that is unavailable, and then report only their timeout.
+            return Err(Status::aborted(
+                "holdfast: the trail begins when all members have started, and run a release that records it",
             ));
         };
 
@@ -117,26 +118,35 @@ fn read_page(state: &State, after: Option<(TrailId, Position)>) -> Result<Option
     let (earlier_trail, position) = after.unwrap_or((trail, Position::FIRST));
     if earlier_trail != trail || !position.is_within(state) {
         return Err(Status::failed_precondition(
-            "holdfast: the position is from another cluster, or from before a restore or a forced start",
+            "holdfast: the position is from another cluster, or from before a restore, a forced start, a return to an \
+             older copy or a move to etcd",
         ));
     }
     Ok(Some(Page { trail, entries: changes::trail(state, position) }))
 }
 
 fn position_text(TrailId { began_ms, history }: TrailId, position: Position) -> String {
-    let Position { revision, sub, admin_number } = position;
-    format!("{began_ms:x}-{history:x}-{revision}-{sub}-{admin_number}")
+    let Position { revision, sub, admin_number, revision_ms, admin_ms } = position;
+    format!("{began_ms:x}-{history:x}-{revision}-{sub}-{admin_number}-{revision_ms:x}-{admin_ms:x}")
 }
 
 fn parse_position(text: &str) -> Result<(TrailId, Position), Status> {
     let parse = || {
-        let parts: Vec<&str> = text.splitn(5, '-').collect();
-        let [began_ms, history, revision, sub, admin_number] = parts[..] else { return None };
+        let parts: Vec<&str> = text.splitn(7, '-').collect();
+        let [began_ms, history, revision, sub, admin_number, revision_ms, admin_ms] = parts[..] else {
+            return None;
+        };
         let hexadecimal = |part| u64::from_str_radix(part, 16).ok();
 
         let trail = TrailId { began_ms: hexadecimal(began_ms)?, history: hexadecimal(history)? };
-        let revision = Revision(revision.parse().ok()?);
-        Some((trail, Position { revision, sub: sub.parse().ok()?, admin_number: admin_number.parse().ok()? }))
+        let position = Position {
+            revision: Revision(revision.parse().ok()?),
+            sub: sub.parse().ok()?,
+            admin_number: admin_number.parse().ok()?,
+            revision_ms: hexadecimal(revision_ms)?.cast_signed(),
+            admin_ms: hexadecimal(admin_ms)?.cast_signed(),
+        };
+        Some((trail, position))
     };
     parse().ok_or_else(|| {
         Status::invalid_argument("holdfast: that is not the position of an entry in the trail")

@@ -6,19 +6,22 @@ use super::clients::Clients;
 use super::mishap::directory_of_other_cluster;
 use super::story::{check_intact_members, follows, found_cluster, read_all, write};
 use super::volume::Lineage;
-use super::world::{RECOVERY_STEPS, SECOND, World};
+use super::world::{Clocks, RECOVERY_STEPS, SECOND, World};
 use super::{hosts, operator, require};
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
 use crate::small::{Outcome, Transcript};
 
 /// Runs one of the courses.
-pub fn run(seed: u64, transcript: &Transcript) -> Outcome {
-    if Rng::named(seed, "two strangers").chance(0.2) {
-        return World::run(5, Rng::new(seed), transcript, meet_a_stranger_without_a_ledger);
-    }
+pub fn run(seed: u64, clocks: Clocks, transcript: &Transcript) -> Outcome {
+    let has_two_strangers = Rng::named(seed, "two strangers").chance(0.2);
+    let size = if has_two_strangers { 5 } else { 3 };
 
-    World::run(3, Rng::new(seed), transcript, |world| {
+    World::run(size, Rng::new(seed), transcript, |world| {
+        world.clocks = clocks;
+        if has_two_strangers {
+            return meet_a_stranger_without_a_ledger(world);
+        }
         if Rng::named(seed, "abandoned fork").chance(0.15) {
             return return_with_an_abandoned_fork(world);
         }

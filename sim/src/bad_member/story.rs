@@ -10,18 +10,21 @@ use super::machine::Machine;
 use super::mishap::{Copies, EarlyCopy, Mishap, damage_file};
 use super::operator;
 use super::require;
-use super::world::{RECOVERY_STEPS, SECOND, World};
+use super::world::{Clocks, RECOVERY_STEPS, SECOND, World};
 use crate::rng::Rng;
 use crate::small::{Outcome, Transcript};
 use crate::world::boot::bootstrap;
 use crate::world::disasters::restored;
 
 /// Returns the mishaps of the run.
-pub fn run(seed: u64, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
+pub fn run(seed: u64, clocks: Clocks, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
     let mut rng = Rng::new(seed);
     let size = *rng.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
     let grows = size > 1 && !Rng::named(seed, "growth").chance(0.7);
-    World::run(size, rng, transcript, |world| tell(world, seed, grows))
+    World::run(size, rng, transcript, |world| {
+        world.clocks = clocks;
+        tell(world, seed, grows)
+    })
 }
 
 fn tell(world: &mut World, seed: u64, grows: bool) -> Vec<Mishap> {

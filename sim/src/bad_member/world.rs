@@ -15,6 +15,7 @@ use crate::disk::SimDisk;
 use crate::rng::Rng;
 use crate::small::{Outcome, Transcript};
 use crate::world::boot::bootstrap;
+use crate::world::true_ms;
 
 /// Time passes in steps, in each of which every process takes a turn.
 const STEP_NS: u64 = 50_000_000;
@@ -29,6 +30,15 @@ pub const LEDGER_STEPS: u64 = 11 * SECOND;
 
 /// A sender and a receiver.
 type Link = (usize, usize);
+
+/// The wall clocks of the machines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Clocks {
+    Right,
+    /// The members record no times and authors, as in a program that passes no clock to the core.
+    Missing,
+}
 
 pub struct World {
     pub rng: Rng,
@@ -49,6 +59,7 @@ pub struct World {
     /// unless another member connects to it, so it starts only if an intact one can.
     pub alone: BTreeSet<usize>,
     pub has_members_file: bool,
+    pub clocks: Clocks,
     pub step: u64,
     /// The step at which each machine was last started.
     pub started_at: BTreeMap<usize, u64>,
@@ -88,6 +99,7 @@ impl World {
             holders: BTreeSet::new(),
             alone: BTreeSet::new(),
             has_members_file: false,
+            clocks: Clocks::Right,
             step: 0,
             started_at: BTreeMap::new(),
             transcript,
@@ -251,6 +263,12 @@ impl World {
         for m in 0..self.machines.len() {
             self.call(m);
             let now = Instant(self.step * STEP_NS);
+            if let Some(process) = &mut self.machines[m].process
+                && self.clocks == Clocks::Right
+            {
+                process.node.pass(FurtherInput::WallClock(true_ms(now.0)));
+            }
+
             let effects = self.machines[m].take_turn(now, self.step.is_multiple_of(TICK));
             self.transcript.on_turn(now.0, effects.len());
             effects.into_iter().for_each(|effect| self.perform(m, effect));

@@ -10,7 +10,7 @@ use holdfast_sim::small::scaled_sizes;
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 12] = [
+const CONSTANTS: [(&str, &[&str]); 15] = [
     ("Seeds have clusters on both sides of it.", &["SMALL_CLUSTER_VOTERS_MAX"]),
     (
         "It decides whether a disk is slow.",
@@ -24,6 +24,15 @@ const CONSTANTS: [(&str, &[&str]); 12] = [
         "It bounds what members tell and keep of each other.",
         &["DISTANCE_MAX", "EARLIER_RUNS_MAX", "FINGERPRINTS_MAX", "PROCESSES_MAX", "UNKNOWN_MEMBERS_MAX"],
     ),
+    (
+        "All members must agree on it, since it decides which stamps they keep. Their own tests exceed it.",
+        &["ERAS_MAX", "KEPT_BYTES_MAX", "MS_MAX", "STEP_MS_MAX"],
+    ),
+    (
+        "It bounds a page of the trail, which the auditor of the seeds leaves anywhere.",
+        &["PAGE_BYTES_MAX", "PAGE_ENTRIES_MAX"],
+    ),
+    ("It is the size of a block of stamps. Most seeds fill several.", &["ROWS_MAX"]),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (
         "All members must agree on it, since it decides which requests, entries and files are valid.",

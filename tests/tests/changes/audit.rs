@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
+use holdfast_tests::process::run;
 use holdfast_tests::wait::block_until;
 use serde_json::{Value, json};
 
@@ -126,4 +128,45 @@ fn audit_ends_when_another_attempt_is_useless() {
 
     fs::write(&path, "notes\n").expect("scratch is writable");
     assert_has(&other.ctl.refusal(&audit), &["was not written by the audit command"]);
+}
+
+#[test]
+fn trail_does_not_continue_in_an_older_copy_that_has_reached_its_position() {
+    for change in ["put", "role add"] {
+        let mut site = Site::holdfast(&[]);
+        let copy = site.scratch.path().join("copy");
+        let audit = format!("audit --once --file={}", site.scratch.path().join("trail").display());
+        let value = if change == "put" { " v" } else { "" };
+        site.ctl.run("put k v");
+
+        site.server.terminate();
+        run(Command::new("cp").arg("-a").arg(site.server.directory()).arg(&copy));
+        site.server.spawn();
+        site.server.wait_ready();
+        site.ctl.run(&format!("{change} lost{value}"));
+        site.ctl.run(&audit);
+
+        site.server.terminate();
+        fs::remove_dir_all(site.server.directory()).expect("scratch is writable");
+        fs::rename(&copy, site.server.directory()).expect("scratch is writable");
+        site.server.spawn();
+        site.server.wait_ready();
+        site.ctl.run(&format!("{change} first{value}"));
+        site.ctl.run(&format!("{change} second{value}"));
+
+        assert_has(&site.ctl.refusal(&audit), &["the trail cannot continue", "an older copy"]);
+    }
+}
+
+#[test]
+fn removals_of_a_forced_start_get_no_time() {
+    let mut site = Site::holdfast(&[]);
+    site.ctl.run("member add other --learner --peer-urls=http://127.0.0.1:1");
+    site.server.terminate();
+    site.server.set_flags(&["--force-new-cluster"]);
+    site.server.spawn();
+    site.server.wait_ready();
+
+    let trail = entries(&site.ctl.run("audit --once"));
+    assert_eq!(Vec::from_iter(trail.iter().map(|entry| &entry["operation"])), ["member add"]);
 }

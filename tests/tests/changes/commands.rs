@@ -40,7 +40,6 @@ fn history_adds_times_and_authors_only_on_request() {
     assert_has(&root.run("history k2 --who"), &parts);
     assert_has(&root.run("history k2 --who -w table"), &["TIME", "AUTHOR", r#""ann""#, r#""bob""#]);
     assert_has(&root.run("history k2 --who -w fields"), &[r#""Time" : "2"#, r#""Author" : "user \"ann\""#]);
-    assert_has(&root.both("history k2 --why").1, &["a client deleted it", r#"5: deleted by user "bob""#]);
 
     let deletion = &root.json("history k2 --who")["events"][1];
     assert_eq!([&deletion["author"]["user"], &deletion["author"]["cause"]], ["bob", "request"]);
@@ -111,6 +110,16 @@ fn why_key_names_the_author_with_and_without_timelines() {
 }
 
 #[test]
+fn why_key_names_the_author_of_a_deletion_at_the_compact_revision() {
+    let site = site_with_changes(&[]);
+    let root = site.ctl.of("root");
+    root.run("compact 5");
+
+    let deletion = &root.json("why key k2")["changes"][0];
+    assert_eq!([&deletion["revision"], &deletion["author"]["user"]], [&json!(5), &json!("bob")]);
+}
+
+#[test]
 fn revert_shows_whose_changes_it_undoes() {
     let site = site_with_changes(&[]);
     let root = site.ctl.of("root");
@@ -119,15 +128,19 @@ fn revert_shows_whose_changes_it_undoes() {
     root.run("del k4");
     root.run("put k1 c");
 
-    let plan = root.run("revert --prefix k --rev=3 --dry-run");
+    let (plan, authors) = root.both("revert --prefix k --rev=3 --dry-run");
     let bob = r#"undoes: 2 by user "bob" at 127.0.0.1, from 2"#;
-    assert_has(
-        &plan,
-        &["Keys: 1 to create", bob, r#"1 by user "ann""#, r#"1 by user "root""#, "This is one"],
-    );
+    assert_has(&plan, &["Keys: 1 to create"]);
+    assert_has(&authors, &[bob, r#"1 by user "ann""#, r#"1 by user "root""#]);
 
-    let plan = site.ctl.of("ann").run("revert --prefix k --rev=3 --yes");
-    assert_has(&plan, &["4 by unknown authors, from 2", NEEDS_ROOT, "Reverted 3 keys."]);
+    let plan = root.json("revert --prefix k --rev=3 --dry-run");
+    let users = plan["undone"].as_array().expect("it is a list").iter().map(|it| &it["author"]["user"]);
+    assert_eq!(Vec::from_iter(users), ["bob", "root", "ann", "bob"]);
+    assert_eq!(plan["create"], json!(["azI="]));
+
+    let (plan, authors) = site.ctl.of("ann").both("revert --prefix k --rev=3 --yes");
+    assert_has(&plan, &["Reverted 3 keys."]);
+    assert_has(&authors, &["4 by unknown authors, from 2", NEEDS_ROOT]);
 }
 
 #[test]
@@ -164,8 +177,9 @@ fn names_and_keys_put_no_control_characters_into_the_output() {
         "audit --once",
     ] {
         let (output, errors) = site.ctl.of("root").both(line);
+        let output = output + &errors;
         assert!(output.contains("eve\\"), "{line}: {output}");
-        assert!(!(output + &errors).contains(['\x1b', '\u{9b}', '\u{202e}']), "{line}");
+        assert!(!output.contains(['\x1b', '\u{9b}', '\u{202e}']), "{line}");
     }
 }
 
@@ -193,7 +207,7 @@ fn restored_keys_have_no_time_and_no_author() {
     assert_eq!(site.ctl.run("blame k1"), "2 (not recorded) \"k1\"\n");
     assert_eq!(site.ctl.run("history k1 --who"), "2 PUT \"k1\" \"v\" (not recorded)\n");
     assert_has(&site.ctl.run("why key k1"), &["Not known:", "last write at revision 2: not recorded"]);
-    assert_has(&site.ctl.run("revert k1 --rev=1 --dry-run"), &["1 by unknown authors (not recorded)"]);
+    assert_has(&site.ctl.both("revert k1 --rev=1 --dry-run").1, &["1 by unknown authors (not recorded)"]);
 
     let put = entries(&site.ctl.run("audit --once")).pop().expect("the put is in the trail");
     assert_eq!(
@@ -213,6 +227,5 @@ fn etcd_is_said_to_record_no_authors() {
     for line in ["blame k", "history k --who", "audit"] {
         assert_has(&site.ctl.refusal(line), &["does not record the times and authors of changes"]);
     }
-    let (plan, errors) = site.ctl.both("revert k --rev=1 --yes");
-    assert!(!plan.contains("undoes") && errors.is_empty(), "{plan}{errors}");
+    assert_eq!(site.ctl.both("revert k --rev=1 --yes").1, "");
 }

@@ -59,15 +59,22 @@ impl Stamper {
         }
     }
 
+    pub fn has_clock(&self) -> bool {
+        self.wall_ms.is_some()
+    }
+
     /// The envelope for the proposal of a caller, if the cluster has envelopes.
     pub(super) fn envelope_of(&mut self, caller: Caller) -> Option<Envelope> {
         let address = if let Caller::Local(waiter) = caller { self.senders.take(waiter) } else { None };
-        (self.is_supported && self.wall_ms.is_some()).then_some(Envelope { address, time: None })
+        (self.is_supported && self.has_clock()).then_some(Envelope { address, time: None })
     }
 
-    /// Whether an entry should be proposed that only logs the time.
-    pub(super) fn takes_wish_for_time(&mut self) -> bool {
-        let is_due = std::mem::take(&mut self.is_time_wanted)
+    /// Whether an entry should be proposed that only logs the time. A leader also needs one after an upgrade, so that
+    /// the times of the log begin then, and not with the next change.
+    pub(super) fn takes_wish_for_time(&mut self, is_leader: bool) -> bool {
+        let lacks_first_time =
+            self.applied.0.is_none() && self.logged.time.is_none() && is_leader && self.has_clock();
+        let is_due = (std::mem::take(&mut self.is_time_wanted) || lacks_first_time)
             && self.is_supported
             && self.time_proposed_at.is_none_or(|at| self.now.since_ns(at) >= TIME_ENTRY_PAUSE_NS);
         if is_due {

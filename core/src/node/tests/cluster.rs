@@ -16,7 +16,7 @@ mod removals;
 mod transfers;
 
 use crate::base::{LeaseId, LogIndex, StreamId, WaiterId, WatchId};
-use crate::boundary::{Limits, Note, StreamOp, WatchCreate, WatchResponse};
+use crate::boundary::{FurtherInput, Limits, Note, StreamOp, WatchCreate, WatchResponse};
 use crate::driver::{Driver, Setup};
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
@@ -118,6 +118,7 @@ impl TestCluster {
 
         let mut messages = VecDeque::new();
         for (&id, machine) in &mut self.machines {
+            machine.driver.node.pass(FurtherInput::WallClock(1 + (self.now.0 / 1_000_000).cast_signed()));
             machine.driver.take_turn(&mut machine.disk, self.now, self.now.0.is_multiple_of(TICK_NS));
             machine.driver.finish_writes(&mut machine.disk);
             for effect in machine.driver.effects.list.drain(..) {

@@ -94,6 +94,16 @@ fn times_that_a_clock_has_skipped_have_no_revision() {
 }
 
 #[test]
+fn quiet_time_before_a_clock_is_set_keeps_its_revision() {
+    for wrong_ms in [YEAR, -YEAR] {
+        let mut log = Log::of(&[0], true);
+        log.write(wrong_ms, true);
+        log.write(0, true);
+        assert_eq!([2500, 3500].map(|ms| log.at(ms, -1)), [Ok(3), Err(UnknownTime::WrongClock)]);
+    }
+}
+
+#[test]
 fn outage_reopens_no_dispute_that_has_ended() {
     let mut log = Log::of(&[0, HOUR, 0], false);
     for _ in 0..2 * 3600 {

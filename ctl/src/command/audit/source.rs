@@ -47,6 +47,7 @@ impl Source {
         let request = TrailRequest { after: position.to_owned() };
         let endpoint_count = self.config.endpoints.len();
         let mut failure_count = 0;
+        let mut unsupported_count = 0;
         loop {
             let error = match self.attempt(&request).await {
                 Ok(response) => return Ok(response),
@@ -58,8 +59,10 @@ impl Source {
                 Err(error) => return Err(error),
             };
 
+            // During an upgrade, another member may already have a trail.
             failure_count += 1;
-            if self.is_impatient && failure_count == endpoint_count {
+            unsupported_count = if stamps::is_unsupported(&error) { unsupported_count + 1 } else { 0 };
+            if unsupported_count == endpoint_count || (self.is_impatient && failure_count == endpoint_count) {
                 return Err(SourceError::Call(error));
             }
             self.leave_endpoint(&error);
@@ -101,7 +104,7 @@ impl Source {
         let CallError::Status { code, .. } = error else { return false };
         match code {
             Code::FailedPrecondition => !error.is(Refusal::NotSupportedForLearner),
-            Code::InvalidArgument | Code::PermissionDenied | Code::Unimplemented => true,
+            Code::InvalidArgument | Code::PermissionDenied => true,
             // Only a password can get a new token.
             Code::Unauthenticated => !matches!(self.config.identity, LoginMethod::Password { .. }),
             _ => false,

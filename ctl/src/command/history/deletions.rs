@@ -1,25 +1,21 @@
-//! When and why the keys in a history were deleted, according to the timeline of one member, and by whom.
+//! When and why the keys in a history were deleted, according to the timeline of one member.
 
 use std::collections::BTreeMap;
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::{CallError, Client};
-use holdfast_core::base::Key;
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::{Entry, Event, words};
 
 use crate::command::journal::time_text;
-use crate::stamps::{self, StampReader};
 
 /// The number of deletions that one request can ask about.
 const DELETIONS_MAX: usize = 1000;
 
 /// A revision at which keys were deleted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Deletion {
     pub revision: i64,
-    /// One of the keys. All have the same author.
-    key: Key,
     /// The lease of one of the keys, or 0 if it had none. `None`: its put is not in the history.
     pub lease: Option<i64>,
 }
@@ -32,8 +28,7 @@ pub fn find(changes: &[Change]) -> Vec<Deletion> {
         match kind {
             EventKind::Put => drop(leases.insert(&kv.key, kv.lease.0)),
             EventKind::Delete => {
-                let lease = leases.remove(&kv.key);
-                deletions.push(Deletion { revision: kv.mod_revision, key: kv.key.clone(), lease });
+                deletions.push(Deletion { revision: kv.mod_revision, lease: leases.remove(&kv.key) })
             }
         }
     }
@@ -41,26 +36,13 @@ pub fn find(changes: &[Change]) -> Vec<Deletion> {
     deletions
 }
 
-/// The revision and a text for each of the latest deletions whose author the server returns.
-pub async fn authors(reader: &StampReader<'_>, deletions: &[Deletion]) -> Vec<(i64, String)> {
-    let deletions = latest(deletions);
-    let changes = deletions.iter().map(|deletion| stamps::change(&deletion.key, deletion.revision));
-    let stamps = reader.read(changes).await.unwrap_or_default();
-
-    let texts = deletions.iter().zip(stamps.each).filter_map(|(deletion, stamp)| {
-        Some((deletion.revision, format!("deleted by {}", stamps::words::author(&stamp.author?))))
-    });
-    texts.collect()
-}
-
-/// The revision and a text for each of the latest deletions that an expiry has caused, and with `explains_all` for the
-/// others too.
+/// A line for each of the latest deletions that an expiry has caused, and with `explains_all` for the others too.
 pub async fn explain(
     client: &Client,
     deletions: &[Deletion],
     explains_all: bool,
-) -> Result<Vec<(i64, String)>, CallError> {
-    let deletions = latest(deletions);
+) -> Result<Vec<String>, CallError> {
+    let deletions = &deletions[deletions.len().saturating_sub(DELETIONS_MAX)..];
     if deletions.is_empty() {
         return Ok(Vec::new());
     }
@@ -73,7 +55,7 @@ pub async fn explain(
         _ => None,
     });
     let ends: BTreeMap<i64, _> = ends.collect();
-    let line = |(index, Deletion { revision, lease, .. }): (usize, &Deletion)| {
+    let line = |(index, Deletion { revision, lease }): (usize, &Deletion)| {
         if let Some((at_ms, end)) = ends.get(revision).filter(|(_, end)| end.has_expired || explains_all) {
             let at = time_text(*at_ms);
             let id = words::lease(end.lease);
@@ -82,7 +64,7 @@ pub async fn explain(
             } else {
                 "was revoked".to_owned()
             };
-            return Some((*revision, format!("at {at}, lease {id} {why}")));
+            return Some(format!("revision {revision}: at {at}, lease {id} {why}"));
         }
         let at_ms = *response.revision_unix_ms.get(index)?;
         let at =
@@ -92,11 +74,7 @@ pub async fn explain(
         } else {
             "it was deleted, and no end of a lease is recorded"
         };
-        Some((*revision, format!("{at}, {why}")))
+        Some(format!("revision {revision}: {at}, {why}"))
     };
     Ok(deletions.iter().enumerate().filter_map(line).collect())
-}
-
-fn latest(deletions: &[Deletion]) -> &[Deletion] {
-    &deletions[deletions.len().saturating_sub(DELETIONS_MAX)..]
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use holdfast_api::proto::holdfast::v1::{Author, Stamp};
+use holdfast_api::proto::holdfast::v1::{Author, KeyRevision, Stamp};
 use holdfast_client::CallError;
 use holdfast_incident::words::printable;
 
@@ -13,8 +13,8 @@ use super::plan::Plan;
 use crate::cli::globals::COMMAND_TIMEOUT;
 use crate::command::history;
 use crate::command::journal::time_text;
-use crate::exit::CommandResult;
-use crate::output::{print_error_line, print_line};
+use crate::go::json::Object;
+use crate::output::print_error_line;
 use crate::stamps::{self, StampReader, words};
 
 /// How many authors are named. The others are counted.
@@ -28,6 +28,12 @@ const STAMPS_MAX: usize = 10_000;
 struct Summary {
     /// The key is the author in words, or why there is none.
     shares: BTreeMap<String, Share>,
+    omissions: Omissions,
+}
+
+/// What the server has not returned.
+#[derive(Default)]
+struct Omissions {
     /// The history could not be read in full, so changes before the last put of a key may be missing.
     is_partial: bool,
     hides_authors: bool,
@@ -41,35 +47,65 @@ struct Share {
     span_ms: Option<(i64, i64)>,
 }
 
-/// Prints the authors of the changes after a revision. A plan can be carried out without them, so a server that does
-/// not return them is no error.
-pub async fn print(revert: &Revert<'_>, plan: &Plan, after_revision: i64) -> CommandResult {
+/// Prints the authors of the changes after a revision. They go to standard error, so that scripts read the same plan
+/// from etcd and Holdfast. A plan can be carried out without them, so a server that does not return them is no error.
+pub async fn print(revert: &Revert<'_>, plan: &Plan, after_revision: i64) {
     match Summary::read(revert, plan, after_revision).await {
-        Ok(summary) => summary.lines().iter().try_for_each(|line| print_line(line)),
-        Err(error) if stamps::is_unsupported(&error) => Ok(()),
+        Ok(summary) => summary.lines().iter().for_each(|line| print_error_line(line)),
+        Err(error) if stamps::is_unsupported(&error) => {}
         Err(error) => {
-            print_error_line(&printable(&format!(
-                "Warning: the authors of the changes are unknown: {error}"
-            )));
-            Ok(())
+            print_error_line(&printable(&format!("Warning: the authors of the changes are unknown: {error}")))
         }
     }
 }
 
+/// Adds each change after a revision that the plan undoes, unless the server records no stamps.
+pub async fn add_json(
+    object: Object,
+    revert: &Revert<'_>,
+    plan: &Plan,
+    after_revision: i64,
+) -> Result<Object, CallError> {
+    let mut undone = Vec::new();
+    let visited = visit_undone(revert, plan, after_revision, |change, stamp| {
+        let object = Object::new().bytes("key", &change.key).raw("revision", change.revision);
+        undone.push(words::with_stamp(object, &stamp));
+    });
+
+    match visited.await {
+        Ok(Omissions { is_partial, hides_authors }) => Ok(object
+            .list("undone", undone)
+            .flag("is_partial", is_partial)
+            .flag("hides_authors", hides_authors)),
+        Err(error) if stamps::is_unsupported(&error) => Ok(object),
+        Err(error) => Err(error),
+    }
+}
+
+async fn visit_undone(
+    revert: &Revert<'_>,
+    plan: &Plan,
+    after_revision: i64,
+    mut visit: impl FnMut(KeyRevision, Stamp),
+) -> Result<Omissions, CallError> {
+    let timeout = revert.parsed.get(COMMAND_TIMEOUT);
+    let reader = StampReader { client: &revert.client, range: &revert.range, timeout };
+    // This request fails for etcd, which is then spared the watch.
+    let hides_authors = reader.read([]).await?.hides_authors;
+
+    let (changes, is_partial) = undone_changes(revert, plan, after_revision).await;
+    for part in changes.chunks(STAMPS_MAX) {
+        let part = part.iter().map(|&(index, revision)| stamps::change(plan.writes[index].key(), revision));
+        let stamps = reader.read(part.clone()).await?;
+        part.zip(stamps.each).for_each(|(change, stamp)| visit(change, stamp));
+    }
+    Ok(Omissions { is_partial, hides_authors })
+}
+
 impl Summary {
     async fn read(revert: &Revert<'_>, plan: &Plan, after_revision: i64) -> Result<Summary, CallError> {
-        let timeout = revert.parsed.get(COMMAND_TIMEOUT);
-        let reader = StampReader { client: &revert.client, range: &revert.range, timeout };
-        // This request fails for etcd, which is then spared the watch.
-        let hides_authors = reader.read([]).await?.hides_authors;
-
-        let (changes, is_partial) = undone_changes(revert, plan, after_revision).await;
-        let mut summary = Summary { is_partial, hides_authors, ..Summary::default() };
-        for part in changes.chunks(STAMPS_MAX) {
-            let part =
-                part.iter().map(|&(index, revision)| stamps::change(plan.writes[index].key(), revision));
-            reader.read(part).await?.each.into_iter().for_each(|stamp| summary.add(stamp));
-        }
+        let mut summary = Summary::default();
+        summary.omissions = visit_undone(revert, plan, after_revision, |_, stamp| summary.add(stamp)).await?;
         Ok(summary)
     }
 
@@ -104,12 +140,12 @@ impl Summary {
             lines.push(format!("  {count} by {} other {authors}", others.len()));
         }
 
-        if self.is_partial {
+        if self.omissions.is_partial {
             lines.push(
                 "  Others may be missing, because the history is compacted or could not be read.".to_owned(),
             );
         }
-        if self.hides_authors {
+        if self.omissions.hides_authors {
             lines.push(format!("  {}", words::NEEDS_ROOT));
         }
         lines

@@ -9,6 +9,7 @@ use holdfast_core::base::{Key, KeyValue};
 
 use super::Revert;
 use crate::exit::CommandResult;
+use crate::go::json::{self, Object};
 use crate::output::print_line;
 use crate::output::screen::plain;
 use crate::undo::{self, Action, Step, Write};
@@ -18,6 +19,9 @@ const PAGE_KEYS_FIRST: i64 = 16;
 const PAGE_KEYS_MAX: usize = 5000;
 /// The size that later responses should have.
 const PAGE_BYTES: usize = 4 << 20;
+
+const VERBS: [(Action, &str); 3] =
+    [(Action::Create, "create"), (Action::Change, "change"), (Action::Delete, "delete")];
 
 pub struct Plan {
     /// The cluster and the revision that the plan has seen.
@@ -57,15 +61,24 @@ impl Plan {
             self.header.revision
         ))?;
         let mut counts = Vec::new();
-        for (action, verb) in
-            [(Action::Create, "create"), (Action::Change, "change"), (Action::Delete, "delete")]
-        {
+        for (action, verb) in VERBS {
             let writes = self.writes.iter().filter(|write| write.action() == action);
             counts.push(format!("{} to {verb}", writes.clone().count()));
             print_keys(verb, writes.map(|write| (write.key(), "")), listed_max)?;
         }
         print_keys("keep", self.kept.iter().map(|(key, why)| (&key[..], *why)), listed_max)?;
         print_line(&format!("Keys: {}, {} to keep because of a lease.", counts.join(", "), self.kept.len()))
+    }
+
+    /// The keys by what happens to them.
+    pub fn json(&self, revision: i64) -> Object {
+        let mut object =
+            Object::new().raw("from_revision", self.header.revision).raw("to_revision", revision);
+        for (action, verb) in VERBS {
+            let writes = self.writes.iter().filter(|write| write.action() == action);
+            object = object.list(verb, writes.map(|write| json::bytes(write.key())));
+        }
+        object.list("keep", self.kept.iter().map(|(key, _)| json::bytes(key)))
     }
 
     /// The writes of each transaction.

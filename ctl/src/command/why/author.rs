@@ -8,6 +8,7 @@ use holdfast_incident::why::Answer;
 use holdfast_incident::words::date_and_time;
 
 use crate::cli::globals::Timeouts;
+use crate::go::json::Object;
 use crate::stamps::{self, StampReader, words};
 
 /// The stamp of one change.
@@ -40,6 +41,8 @@ impl Authorship {
     pub fn add_to(&self, answer: &mut Answer, noun: &str) {
         let change = format!("{noun} at revision {}", self.revision);
         let lack = words::lack(&self.stamp);
+        let object = Object::new().text("change", noun).raw("revision", self.revision);
+        answer.changes.push(words::with_stamp(object, &self.stamp).to_string());
 
         if self.is_known() {
             let at = if lack.is_none() {

@@ -156,7 +156,7 @@ impl Inquiry<'_> {
 
     async fn explain_missing(&self, history: &History, lock: &Lock) -> Result<Explanation, IncidentError> {
         let incident;
-        let answer = if let Some(deletion) = Deletion::last_of(&history.events) {
+        let answer = if let Some(deletion) = self.last_deletion(history).await {
             incident = match self.incident(deletion.lease.into_iter()).await {
                 Ok(incident) => incident,
                 Err(error) => {
@@ -171,6 +171,17 @@ impl Inquiry<'_> {
                 .unwrap_or_else(|| self.explain_absence(&incident, history.compact_revision))
         };
         Ok((answer, Some(incident)))
+    }
+
+    /// The history omits a deletion at the compact revision, but the cluster still has its stamp.
+    async fn last_deletion(&self, history: &History) -> Option<Deletion> {
+        let revision = history.compact_revision;
+        if !history.events.is_empty() || revision <= 0 {
+            return Deletion::last_of(&history.events);
+        }
+
+        let is_known = self.authorship(self.key, revision).await?.is_known();
+        is_known.then(|| Deletion { key: self.key.to_vec(), revision, lease: None })
     }
 
     /// The answer from the latest lease that had the key at its end, before a revision.

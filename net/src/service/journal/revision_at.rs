@@ -98,9 +98,9 @@ pub(super) async fn find(
                 _ => Err(unknown(&before_first(&finding, &time))),
             }
         }
-        Err(UnknownTime::WrongClock | UnknownTime::NotReached) => {
-            Err(unknown(&format!("the leader's clock was set around {time}, or was wrong then")))
-        }
+        Err(UnknownTime::WrongClock | UnknownTime::NotReached) => Err(unknown(&format!(
+            "the leader's clock was wrong or was set between the changes before and after {time}"
+        ))),
     }
 }
 
@@ -138,7 +138,8 @@ fn before_first(finding: &Finding, time: &str) -> String {
         Some(Beginning { unix_ms, .. }) => {
             format!("the time in the log does not go back to {time}: it begins at {}", time_text(unix_ms))
         }
-        None => "the log has no times until all members run a release that records them".to_owned(),
+        None => "the log has no times until all members have started, and run a release that records them"
+            .to_owned(),
     }
 }
 

@@ -23,8 +23,8 @@ pub const SUBCOMMANDS: [&str; 5] = ["check-config", "completion", "gateway", "gr
 pub const CLIENT_COMMANDS: &[&str] = &[
     "get", "put", "del", "txn", "compaction", "alarm", "defrag", "endpoint", "move-leader", "watch",
     "version", "lease", "member", "snapshot", "make-mirror", "lock", "elect", "auth", "user", "role", "check",
-    "completion", "downgrade", "history", "diff", "revert", "journal", "cluster", "top", "client", "why",
-    "incident", "console", "options", "help",
+    "completion", "downgrade", "history", "diff", "revert", "blame", "audit", "journal", "cluster", "top",
+    "client", "why", "incident", "console", "options", "help",
 ];
 
 /// Characters with which word processors and web pages replace `--`.

@@ -209,7 +209,8 @@ fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
             format!("the journal of this member does not go back to {time}: it begins at {first}")
         }
         Unknown::Between { from_ms, until_ms } => format!(
-            "this member has not recorded its revision from {} to {}, or has lost its record of that time; send the request to another member",
+            "this member has not recorded its revision from {} to {}, or has lost its record of that time; \
+             send the request to another member",
             time_text(from_ms),
             time_text(until_ms)
         ),

@@ -5,7 +5,7 @@ use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_net::from_etcd::EARLIEST;
 
 const ONLY_IN_HOLDFAST: &str = "auto-free-space client-memory-bytes from-etcd local-journal members-file \
-    memory-limit-bytes quotas-file recording-bytes recording-dir";
+    memory-limit-bytes quotas-file record-client-addresses recording-bytes recording-dir";
 
 const SINCE_3_6: &str = "bootstrap-defrag-threshold-megabytes compact-hash-check-time compaction-batch-limit \
     compaction-sleep-interval corrupt-check-time discovery-cacert discovery-cert discovery-dial-timeout \

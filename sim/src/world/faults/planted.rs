@@ -7,6 +7,7 @@ use holdfast_core::command::{Action, Command};
 use holdfast_core::node::{AutoCompaction, IntegrityChecks};
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Request, Response};
+use holdfast_core::stamp::Envelope;
 use holdfast_core::status::Status;
 use holdfast_core::wal::{LayoutConfig, RawFrame};
 use raft::eraftpb::{Message, MessageType};
@@ -145,7 +146,11 @@ impl Faults {
                     let Ok(mut command) = Command::decode(entry.data.clone()) else { continue };
                     let Action::Put(put) = &mut command.action else { continue };
                     put.value = Bytes::from([&put.value[..], b"?"].concat());
-                    entry.data = command.encode();
+
+                    // The time and the author stay, since they would differ even after a compaction of the value.
+                    let (_, content) = Envelope::split(&entry.data).expect("it was decoded");
+                    let envelope = &entry.data[..entry.data.len() - content.len()];
+                    entry.data = [envelope, &command.encode()].concat().into();
                     self.injector.changed = Some((MemberId(message.to), entry.index, entry.data.clone()));
                 }
                 Some((member, index, data)) if member.0 == message.to && *index == entry.index => {
