@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use holdfast_report::{Group, or_skip, show};
 use holdfast_sim::bad_member::{self, Clocks, Combination, Help, Mishap};
+use holdfast_sim::plan::Profile;
 use holdfast_sim::rng::{derive, parse_seed};
-use holdfast_sim::small::Transcript;
+use holdfast_sim::run::{draw, run_plan, run_small};
+use holdfast_sim::small::{SmallWorld, Transcript};
 use holdfast_sim::threads::{map, processor_count};
 
 /// `cargo test` has at least so many seeds with bad disks.
@@ -101,4 +103,15 @@ fn seeds_that_have_found_bugs_pass() {
 
     // A leader that had joined after a copy was made never heard that the copy lacks entries.
     assert_eq!(mishaps_of(0x91e7_7448_e3c6_4c66), []);
+}
+
+#[test]
+fn members_stop_for_no_wrong_witness() {
+    // Strangers outvoted a forced member for good, because a former member of its cluster listed their ids.
+    let (result, _) = run_small(SmallWorld::Volumes, 0x78d3_0bb9_6e23_d747, false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+
+    // A member took itself for a copy, because one that lagged knew only a run on the disk that it had lost.
+    let (result, _) = run_plan(draw(0x0b2e_38dd_f247_d78b, Profile::Auth, Some(3)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
 }

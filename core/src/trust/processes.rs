@@ -161,6 +161,8 @@ impl Trust {
         let mine = self.introduction(own, other.from);
         let has_same_log =
             other.of_receiver.diverged_run != mine.runs.current() && !self.log_differs_from(own, other);
-        mine.lacks_run_known_to(other) && mine.shares_a_run_with(other) && has_same_log
+        // A member that lags may know only an earlier run, from a disk that this member has lost.
+        let knows_later_run = other.of_receiver.published > mine.runs.current();
+        knows_later_run && mine.shares_a_run_with(other) && has_same_log
     }
 }

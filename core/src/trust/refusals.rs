@@ -73,7 +73,12 @@ impl Trust {
     /// A member that has begun a cluster of one gives way to a working cluster that still lists it. If an operator has
     /// begun its history, it does so only as long as that loses nothing.
     fn outvoted_founder(&self, own: Own<'_>) -> Option<Reason> {
-        self.refusals.values().find_map(|refusal| {
+        // Only those that outvote it count. A former member's list may have the ids of strangers.
+        let is_working_voter = |Refusal { introduction: other, .. }: &&Refusal| {
+            other.has_leader && other.voters.contains(&other.from)
+        };
+
+        self.refusals.values().filter(is_working_voter).find_map(|refusal| {
             let voters = &refusal.introduction.voters;
             // A member that was forced has the data that its operator wants, so strangers may only stop this run.
             let is_forced_beside_strangers = !self.origin.former_members.is_empty()
