@@ -1,7 +1,7 @@
 //! Sends a request to each member of a cluster at once, for what each of them records for itself.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chrono::Utc;
@@ -12,13 +12,19 @@ use holdfast_client::{CallError, Client};
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::{Incident, Missing, Timeline};
 use prost::Message;
+use tokio::join;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
+use crate::command::cluster::Observer;
+use crate::command::cluster::split::{self, Side};
 use crate::exit::Exit;
+use crate::output::print_error_line;
 use crate::probe::ProbeError;
+
+const TIMELINE: &str = "/holdfast.v1.Journal/Timeline";
 
 /// The members of a cluster, and how to reach them.
 pub struct Survey<'a> {
@@ -121,24 +127,32 @@ impl Survey<'_> {
         Ok((replies, missing))
     }
 
-    /// Reads the timelines of all members, with the entries about the leases that `request` selects.
+    /// Reads the timelines of one cluster, with the entries about the leases that `request` selects.
     /// Errors: the user is not root, or no member has a timeline.
+    pub async fn incident_of_cluster(&self, request: &TimelineRequest) -> Result<Incident, IncidentError> {
+        let (replies, missing) = self.ask(TIMELINE, request).await?;
+        incident(replies.iter().map(timeline).collect(), missing)
+    }
+
+    /// Like `incident_of_cluster`, but in a split brain it reads all sides, and prints a warning. Two timelines may
+    /// then have one member id.
     pub async fn incident(&self, request: &TimelineRequest) -> Result<Incident, IncidentError> {
-        let (replies, missing) =
-            self.ask::<TimelineResponse>("/holdfast.v1.Journal/Timeline", request).await?;
-        let timelines = replies.iter().map(|Reply { member, response, sent_unix_ms, received_unix_ms }| {
-            // As in NTP, the request and the response are taken to have been equally long on their way.
-            let there_ms = response.received_unix_ms.saturating_sub(*sent_unix_ms);
-            let back_ms = response.sent_unix_ms.saturating_sub(*received_unix_ms);
-            // A large response is longer on its way. A difference that the two times allow for is no evidence.
-            let ahead_ms = if (back_ms..=there_ms).contains(&0) { 0 } else { there_ms.midpoint(back_ms) };
-            Timeline::read(*member, &response.entries, Some(ahead_ms))
-        });
-        let incident = Incident::new(Utc::now().timestamp_millis(), timelines.collect(), missing);
-        if incident.timelines.is_empty() {
-            return Err(IncidentError::NoTimeline(incident.missing));
+        let (sides, of_cluster) =
+            join!(split_sides(self.client, self.timeouts), self.incident_of_cluster(request));
+        let Some(sides) = sides else { return of_cluster };
+        print_error_line(&split::warning(&sides, "The timelines of all of them are read."));
+
+        let mut timelines = Vec::new();
+        let mut missing = Vec::new();
+        for read in join_all(sides.iter().map(|side| timelines_of(self.client, side, request))).await {
+            let (of_side, missing_of_side) = read?;
+            timelines.extend(of_side);
+            missing.extend(missing_of_side);
         }
-        Ok(incident)
+
+        // A member that has left its cluster is still in the list of that cluster.
+        missing.retain(|it| timelines.iter().all(|timeline| timeline.member != it.member));
+        incident(timelines, missing)
     }
 
     /// Finds out which member is at an endpoint. Errors: why it does not respond.
@@ -165,6 +179,63 @@ impl Survey<'_> {
             .await
             .map_err(|_| no_response(within))?
     }
+}
+
+/// The sides of a split brain. `None`: the endpoints have one history, as far as they respond.
+pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<Side>> {
+    let histories = Observer::new(client.unbounded(), timeouts).histories().await;
+    histories.ok().filter(|sides| sides.len() > 1)
+}
+
+/// The timelines of one side, and its members that have none. Errors: the user is not root.
+pub async fn timelines_of(
+    client: &Client,
+    side: &Side,
+    request: &TimelineRequest,
+) -> Result<(Vec<Timeline>, Vec<Missing>), CallError> {
+    let mut names: BTreeMap<u64, &str> = side.witnesses.iter().map(|it| (it.id(), "")).collect();
+    names.extend(side.members().iter().map(|member| (member.id, member.name.as_str())));
+
+    let read = async |member: u64| {
+        let witnesses = side.witnesses.iter().filter(|it| it.id() == member);
+        let witness = witnesses.max_by_key(|it| client.config().protection(&it.probe.endpoint))?;
+        let sent_unix_ms = Utc::now().timestamp_millis();
+        let response = witness.call(TIMELINE, request).await;
+        let received_unix_ms = Utc::now().timestamp_millis();
+        Some(response.map(|response| Reply { member, response, sent_unix_ms, received_unix_ms }))
+    };
+
+    let mut timelines = Vec::new();
+    let mut missing = Vec::new();
+    for ((member, name), reply) in names.iter().zip(join_all(names.keys().copied().map(read)).await) {
+        let lacking = |why| Missing::new(*member, (*name).to_owned(), why);
+        match reply {
+            Some(Ok(reply)) => timelines.push(timeline(&reply)),
+            Some(Err(error)) if is_denied(&error) => return Err(error),
+            Some(Err(error)) => missing.push(lacking(why_missing(&error))),
+            None => missing.push(lacking("does not respond".to_owned())),
+        }
+    }
+    Ok((timelines, missing))
+}
+
+fn timeline(
+    Reply { member, response, sent_unix_ms, received_unix_ms }: &Reply<TimelineResponse>,
+) -> Timeline {
+    // As in NTP, the request and the response are taken to have been equally long on their way.
+    let there_ms = response.received_unix_ms.saturating_sub(*sent_unix_ms);
+    let back_ms = response.sent_unix_ms.saturating_sub(*received_unix_ms);
+    // A large response is longer on its way. A difference that the two times allow for is no evidence.
+    let ahead_ms = if (back_ms..=there_ms).contains(&0) { 0 } else { there_ms.midpoint(back_ms) };
+    Timeline::read(*member, &response.entries, Some(ahead_ms))
+}
+
+fn incident(timelines: Vec<Timeline>, missing: Vec<Missing>) -> Result<Incident, IncidentError> {
+    let incident = Incident::new(Utc::now().timestamp_millis(), timelines, missing);
+    if incident.timelines.is_empty() {
+        return Err(IncidentError::NoTimeline(incident.missing));
+    }
+    Ok(incident)
 }
 
 fn no_response(within: Duration) -> CallError {

@@ -9,10 +9,10 @@ pub mod overview;
 mod past;
 pub mod problem;
 mod settings;
-mod split;
+pub(crate) mod split;
 #[cfg(test)]
 mod tests;
-mod witness;
+pub(crate) mod witness;
 
 use std::time::Duration;
 

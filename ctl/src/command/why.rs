@@ -15,14 +15,17 @@ use holdfast_client::{CallError, Client};
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, words};
 pub(crate) use key::explain_key;
+use tokio::join;
 use tokio::time::Instant;
 
+use super::cluster::split::warning;
 use super::journal::parse_time;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::survey::{IncidentError, Survey};
+use crate::output::print_error_line;
+use crate::survey::{IncidentError, Survey, split_sides};
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");
@@ -62,10 +65,32 @@ async fn leader(parsed: &ParsedArgs) -> CommandResult {
         "" => i64::MAX,
         text => parse_time(text, Utc::now()).map_err(Exit::arguments)?,
     };
+    print_answer(parsed, async |client, timeouts| {
+        let survey = Survey::new(client, timeouts).await?;
+        Ok(why::leader(&survey.incident_of_cluster(&TimelineRequest::default()).await?, before_ms))
+    })
+    .await
+}
+
+/// Prints an answer about one history. If the endpoints belong to several, a warning says which one that is.
+async fn print_answer(
+    parsed: &ParsedArgs,
+    explain: impl AsyncFn(&Client, Timeouts) -> Result<Answer, IncidentError>,
+) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
-    let incident =
-        Survey::new(&client, Timeouts::of(parsed)).await?.incident(&TimelineRequest::default()).await?;
-    printer.print(&why::leader(&incident, before_ms))
+    let timeouts = Timeouts::of(parsed);
+    let (sides, answer) = join!(split_sides(&client, timeouts), explain(&client, timeouts));
+    let Some(mut sides) = sides else { return printer.print(&answer?) };
+
+    sides.sort_by_key(|side| !side.is_given());
+    print_error_line(&warning(&sides, "This answer is about the first."));
+    if !sides[1].is_given() {
+        return printer.print(&answer?);
+    }
+
+    // The requests for that answer have gone to any side.
+    let client = within(&sides[0].connect(&client).await?, timeouts.call);
+    printer.print(&explain(&client, timeouts).await?)
 }
 
 /// Parses the id of a lease, which is hexadecimal.
@@ -77,8 +102,7 @@ pub fn lease_id(text: &str) -> Result<i64, Exit> {
 async fn lease(parsed: &ParsedArgs) -> CommandResult {
     let [id] = &parsed.texts()[..] else { return Err(Exit::arguments("why lease command needs 1 argument")) };
     let id = lease_id(id)?;
-    let (client, printer) = parsed.connect_bounded().await?;
-    printer.print(&explain_lease(&client, Timeouts::of(parsed), id).await?.0)
+    print_answer(parsed, async |client, timeouts| Ok(explain_lease(client, timeouts, id).await?.0)).await
 }
 
 /// An answer, and the timelines if it has needed them.
@@ -90,8 +114,9 @@ pub(crate) async fn explain_lease(
     id: i64,
 ) -> Result<Explanation, IncidentError> {
     let survey = Survey::new(client, timeouts).await?;
-    let incident =
-        survey.incident(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() }).await?;
+    let incident = survey
+        .incident_of_cluster(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() })
+        .await?;
     let mut answer = why::lease(&incident, id);
     let name = words::lease(id);
     match (time_to_live(client, timeouts, id).await, answer.happened_at_ms()) {
@@ -140,6 +165,5 @@ fn within(client: &Client, timeout: Duration) -> Client {
 
 async fn key(parsed: &ParsedArgs) -> CommandResult {
     let [key] = &parsed.words()[..] else { return Err(Exit::arguments("why key command needs 1 argument")) };
-    let (client, printer) = parsed.connect_bounded().await?;
-    printer.print(&explain_key(&client, Timeouts::of(parsed), key).await?.0)
+    print_answer(parsed, async |client, timeouts| Ok(explain_key(client, timeouts, key).await?.0)).await
 }

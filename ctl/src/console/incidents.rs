@@ -30,7 +30,8 @@ async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure
         expired_until_unix_ms: i64::MAX,
         ..Default::default()
     };
-    let incident = Survey::new(&console.client(), console.timeouts).await?.incident(&request).await;
+    let incident =
+        Survey::new(&console.client(), console.timeouts).await?.incident_of_cluster(&request).await;
     Ok((advised(console, incident).await?, since_ms))
 }
 

@@ -133,8 +133,24 @@ impl Observer {
         findings
     }
 
-    /// Errors: no endpoint lists the members.
+    /// The histories that the endpoints and the members in their lists belong to. Never empty.
+    pub(crate) async fn histories(&self) -> Result<Vec<Side>, ObserveError> {
+        let Look { shown, others, .. } = self.settled_look().await?;
+        Ok(split::histories(shown, others))
+    }
+
+    /// Like `settled_look`, and remembers the cluster for the next check.
     async fn look(&mut self) -> Result<Look, ObserveError> {
+        let look = self.settled_look().await?;
+        let advertised = self.advertised(look.shown.members());
+        self.endpoints = self.client.config().endpoints.iter().cloned().chain(advertised).collect();
+        self.cluster_id = Some(look.shown.first().header.cluster_id);
+        self.select_endpoints(&look.shown);
+        Ok(look)
+    }
+
+    /// Errors: no endpoint lists the members.
+    async fn settled_look(&self) -> Result<Look, ObserveError> {
         if self.cluster_id.is_some() && matches!(self.client.config().identity, LoginMethod::Password { .. })
         {
             // A call renews the token if it has expired since the last check. The probes report any failure.
@@ -170,9 +186,6 @@ impl Observer {
             let is_settled = advertised.is_subset(&probed)
                 && others.iter().all(|side| side.first().header.cluster_id != cluster_id);
             if is_settled || looks_left == 0 {
-                self.endpoints = self.client.config().endpoints.iter().cloned().chain(advertised).collect();
-                self.cluster_id = Some(cluster_id);
-                self.select_endpoints(&shown);
                 return Ok(Look { shown, others, silent });
             }
         }

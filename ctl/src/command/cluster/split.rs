@@ -7,10 +7,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{Client, LoginMethod};
 
 use super::overview::Overview;
 use super::problem::Problem;
 use super::witness::{Witness, is_same_address};
+use crate::exit::{Exit, bad_connection};
 use crate::output::screen::plain;
 
 /// Endpoints that share one log, as far as that can be seen.
@@ -39,7 +41,7 @@ pub fn sides(mut witnesses: Vec<Witness>, shown_before: Option<u64>) -> Vec<Side
     sides.sort_by_key(|side| {
         let first = side.first();
         // An advertised URL, such as localhost, may lead to another cluster from here.
-        let is_given = side.witnesses.iter().any(|it| it.is_given);
+        let is_given = side.is_given();
         let is_meant = (first.members.is_some(), Some(first.header.cluster_id) == shown_before, is_given);
         Reverse((
             is_meant,
@@ -52,7 +54,51 @@ pub fn sides(mut witnesses: Vec<Witness>, shown_before: Option<u64>) -> Vec<Side
     sides
 }
 
+/// The sides with a history of their own, `shown` first. Removed members only have an old state of its history.
+pub fn histories(shown: Side, mut others: Vec<Side>) -> Vec<Side> {
+    others.retain(|side| !side.was_removed_by(&shown));
+    others.insert(0, shown);
+    others
+}
+
+/// Tells the user of another command about a split brain. `consequence`: a sentence about that command.
+pub fn warning(histories: &[Side], consequence: &str) -> String {
+    let each: Vec<String> = histories.iter().map(Side::describe).collect();
+    format!(
+        "Warning: split brain. The endpoints belong to {} different histories: {}. {consequence} `holdfastctl why \
+         split` compares them.",
+        histories.len(),
+        each.join("; ")
+    )
+}
+
 impl Side {
+    /// Whether the user has named one of its endpoints.
+    pub fn is_given(&self) -> bool {
+        self.witnesses.iter().any(|it| it.is_given)
+    }
+
+    /// The member that knows most, among those to which the user's password may be sent.
+    pub fn best(&self, client: &Client) -> &Witness {
+        let rank = |it: &&Witness| {
+            let may_log_in = it.is_given || !has_password(client);
+            (may_log_in, !it.status.is_learner, it.confirmed().is_some(), it.revision(), it.is_given)
+        };
+        self.witnesses.iter().max_by_key(rank).expect("a side is never empty")
+    }
+
+    /// A client that reaches only this side. `client` has the user's settings.
+    pub async fn connect(&self, client: &Client) -> Result<Client, Exit> {
+        let Witness { probe, is_given, .. } = self.best(client);
+        if !is_given && has_password(client) {
+            return Err(Exit::arguments(format!(
+                "add {} to --endpoints; the password is sent only to endpoints that you have named",
+                plain(probe.endpoint.as_bytes())
+            )));
+        }
+        Client::connect(client.config().at(&probe.endpoint)).await.map_err(bad_connection)
+    }
+
     pub fn first(&self) -> &Witness {
         &self.witnesses[0]
     }
@@ -106,7 +152,7 @@ impl Side {
     }
 
     /// The endpoints, each address once, with what an operator needs to recognize the cluster.
-    fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let mut endpoints: Vec<&Witness> = self.witnesses.iter().collect();
         endpoints.sort_by_key(|it| (!it.is_given, &it.probe.endpoint));
         let mut distinct: Vec<String> = Vec::new();
@@ -129,6 +175,10 @@ impl Side {
             self.revision()
         )
     }
+}
+
+fn has_password(client: &Client) -> bool {
+    matches!(client.config().identity, LoginMethod::Password { .. })
 }
 
 /// Whether `one` had a state that `other` lacks after a later linearizable read. That is impossible with a shared log.
@@ -172,9 +222,8 @@ fn other_clusters(shown: &Side, foreign: &[&Side]) -> Option<Problem> {
     };
     let text = format!(
         "Split brain: the endpoints belong to {} clusters, whose clients see different data. Shown here: {}. Not \
-         shown: {}.{cause} It is unknown which has the right data. If they should be one cluster, save a backup of \
-         each with `snapshot save`, compare them, and give clients the endpoints of only one. Keep all data \
-         directories.",
+         shown: {}.{cause} It is unknown which has the right data. If they should be one cluster, compare them with \
+         `holdfastctl why split`, and follow docs/operate/split-brain.md. Keep all data directories.",
         foreign.len() + 1,
         shown.describe(),
         each.join("; ")

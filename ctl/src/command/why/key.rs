@@ -109,7 +109,7 @@ impl Inquiry<'_> {
     async fn incident(&self, leases: impl Iterator<Item = i64>) -> Result<Incident, IncidentError> {
         let request =
             TimelineRequest { leases: leases.collect(), key: self.key.to_vec().into(), ..Default::default() };
-        Survey::new(&self.client(), self.timeouts).await?.incident(&request).await
+        Survey::new(&self.client(), self.timeouts).await?.incident_of_cluster(&request).await
     }
 
     /// A key that exists needs no timelines, so an answer is given without them too.

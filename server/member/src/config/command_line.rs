@@ -24,7 +24,7 @@ pub const CLIENT_COMMANDS: &[&str] = &[
     "get", "put", "del", "txn", "compaction", "alarm", "defrag", "endpoint", "move-leader", "watch",
     "version", "lease", "member", "snapshot", "make-mirror", "lock", "elect", "auth", "user", "role", "check",
     "completion", "downgrade", "history", "diff", "revert", "blame", "audit", "journal", "cluster", "top",
-    "client", "why", "incident", "console", "options", "help",
+    "client", "why", "split", "incident", "console", "options", "help",
 ];
 
 /// Characters with which word processors and web pages replace `--`.

@@ -111,6 +111,12 @@ impl Rescued {
         Rescued { state, report }
     }
 
+    /// Returns the state, whose keys count only up to `Report::revision`.
+    #[doc(hidden)]
+    pub fn into_state(self) -> State {
+        self.state
+    }
+
     /// Returns the snapshot that the member would have saved, without a hash.
     pub fn into_snapshot(self) -> Vec<u8> {
         let backup = Backup { revision: self.report.revision, ..Backup::of(&self.state) };
