@@ -13,7 +13,8 @@ use crate::words::{self, date_and_time, duration, printable, time};
 /// Limit for the rows in the table of all entries.
 const ROWS_MAX: usize = 2000;
 
-const STYLE: &str = concat!(include_str!("page/lanes.css"), include_str!("page/page.css"));
+const STYLE: &str =
+    concat!(include_str!("page/lanes.css"), include_str!("page/screen.css"), include_str!("page/page.css"));
 
 /// `warnings`: sentences about the file from which the incident was read.
 pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> String {

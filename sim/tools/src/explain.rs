@@ -4,6 +4,7 @@
 //! has only the messages around the failure (`Window`).
 
 pub mod events;
+mod links;
 mod moments;
 mod picture;
 mod tables;
@@ -39,9 +40,15 @@ pub struct Page {
 }
 
 const FRAME: &str = include_str!("explain/page.html");
-const STYLES: [&str; 3] =
-    [lanes::STYLE, include_str!("explain/page.css"), include_str!("explain/moment.css")];
-const MODULE: &str = include_str!("explain/moment.js");
+const STYLES: [&str; 5] = [
+    lanes::STYLE,
+    lanes::SCREEN_STYLE,
+    include_str!("explain/links.css"),
+    include_str!("explain/page.css"),
+    include_str!("explain/moment.css"),
+];
+/// Each has its own scope. The others listen to the moment that the last one announces.
+const MODULES: [&str; 2] = [include_str!("explain/links.js"), include_str!("explain/moment.js")];
 /// In the order in which they depend on each other.
 const SCRIPTS: [&str; 5] = [
     include_str!("explain/run.js"),
@@ -95,7 +102,10 @@ impl Subject<'_> {
             "failure" => escape(&failure),
             "style" => STYLES.concat(),
             "script" => SCRIPTS.concat(),
-            "module" => MODULE.to_owned(),
+            "modules" => {
+                MODULES.map(|module| format!("<script type=\"module\">\n{module}</script>")).join("\n")
+            }
+            "links" => embedded(&links::write(self.output)),
             "run" => embedded(&run),
             "moments" => embedded(&moments),
             other => unreachable!("the frame has no place `{other}`"),

@@ -1,8 +1,11 @@
 //! Describes a run in a few lines: leaders, faults, responses to clients, and the final state.
 
+mod fold;
+
 use holdfast_sim::history::Moment;
 use holdfast_sim::world::RunOutput;
 
+use crate::facts::seconds;
 use crate::faults::with_names;
 use crate::narrator::{Sentence, Topic, narrate};
 
@@ -12,12 +15,28 @@ const REQUESTS_MAX: usize = 150;
 pub struct Line {
     pub at_ns: u64,
     pub text: String,
+    /// Whether it stands for repetitions of the lines before it.
+    pub is_fold: bool,
+}
+
+impl Line {
+    fn new(at_ns: u64, text: String) -> Line {
+        Line { at_ns, text, is_fold: false }
+    }
 }
 
 /// Describes a recorded run, with the time before each line.
 pub fn describe_run(output: &RunOutput) -> Vec<String> {
-    let seconds = |at_ns: u64| (at_ns - output.plan.duration.lead_in_ns) as f64 / 1e9;
-    lines(output).iter().map(|line| format!("{:>9.3} s  {}", seconds(line.at_ns), line.text)).collect()
+    with_times(output, &folded_lines(output))
+}
+
+pub fn with_times(output: &RunOutput, lines: &[Line]) -> Vec<String> {
+    lines.iter().map(|line| format!("{:>9.3} s  {}", seconds(output, line.at_ns), line.text)).collect()
+}
+
+/// The story, with only the first and the last round of lines that repeat.
+pub fn folded_lines(output: &RunOutput) -> Vec<Line> {
+    fold::fold(lines(output))
 }
 
 /// The story of a recorded run. That of an incident begins at its time 0.
@@ -50,10 +69,10 @@ pub fn lines(output: &RunOutput) -> Vec<Line> {
     for group in sentences.chunk_by(is_same_crash) {
         let at_ns = group[0].at.at_ns;
         if group.len() > 1 && group.len() == history.ids.len() {
-            lines.push(Line { at_ns, text: format!("every member {}", without_name(&group[0])) });
+            lines.push(Line::new(at_ns, format!("every member {}", without_name(&group[0]))));
         } else {
             lines.extend(
-                group.iter().map(|sentence| Line { at_ns, text: with_names(output, sentence.text.clone()) }),
+                group.iter().map(|sentence| Line::new(at_ns, with_names(output, sentence.text.clone()))),
             );
         }
     }

@@ -1,16 +1,17 @@
-// The story, the cursor on the lanes, and the tables of the moment at the cursor. Times are in ns.
+// The story, the cursor on the lanes with its player, and the tables of the moment at the cursor. Times are in ns.
 
 /**
  * @typedef {[from: number, until: number, text: number]} Fact
  * @typedef {[from: number, until: number, text: number, index: number, term: number, committedAt: number,
  *   isOverwritten: boolean]} Entry
  * @typedef { {name: string, sections: Fact[][], log: Entry[]} } Member
+ * @typedef {[at: number, text: string, isFold: boolean]} StoryLine
  * @typedef {object} Moments
  * @property {number} zero the time 0 of the scenario
  * @property {number} end
  * @property {number} opensAt
- * @property { {left: number, width: number, from: number, lasts: number} } lanes
- * @property {[at: number, text: string][]} story
+ * @property { {from: number, lasts: number} } lanes
+ * @property {StoryLine[]} story
  * @property {string[]} headings those of each member's sections
  * @property {Member[]} members
  * @property {Fact[]} faults
@@ -22,16 +23,30 @@
 const SHOWN = 6;
 const GROWTH = 10;
 const STEP = 1e8;
+const FRAME_MS = 50;
+
+/** The meanings of classes, for the legends. */
+const LANE_COLOURS = { trouble: "a fault or its harm", leaderless: "no leader, renewal or result" };
+const ENTRY_STATES = {
+  committed: "committed",
+  uncommitted: "not committed",
+  overwritten: "overwritten later",
+  diverges: "≠ the logs diverge",
+};
 
 /** @type {Moments} */
 const moments = JSON.parse(byId("moments").textContent ?? "");
-const lanes = /** @type {SVGSVGElement} */ (byId("lanes").querySelector("svg"));
-const cursor = lanes.appendChild(document.createElementNS(lanes.namespaceURI, "path"));
+/** The lanes for a wide screen, and for a narrow one. */
+const pictures = [...byId("lanes").querySelectorAll("svg")];
+const speedField = /** @type {HTMLSelectElement} */ (byId("speed"));
 const timeField = /** @type {HTMLInputElement} */ (byId("time"));
 const storyLines = moments.story.map(storyLine);
 
 let now = 0;
 let shownMax = SHOWN;
+let isAtOpening = true;
+/** @type {ReturnType<typeof setInterval> | undefined} */
+let player;
 
 /** @param {string} id */
 function byId(id) {
@@ -55,11 +70,22 @@ function inSeconds(at) {
   return ((at - moments.zero) / 1e9).toFixed(3);
 }
 
-/** @param {[number, string]} line */
-function storyLine([at, text]) {
+/**
+ * Explains those of the classes that occur in an element.
+ * @param {HTMLElement} element
+ * @param {Record<string, string>} meanings
+ */
+function legendOf(element, meanings) {
+  const occurring = Object.entries(meanings).filter(([className]) => element.querySelector(`.${className}`));
+  return occurring.flatMap(([className, meaning]) => [" ", make("span", className, [meaning])]);
+}
+
+/** @param {StoryLine} line */
+function storyLine([at, text, isFold]) {
   const parts = text.split("`").map((part, number) => (number % 2 ? make("code", "", [part]) : part));
-  const button = make("button", "", [make("span", "at", [`${inSeconds(at)} s`]), make("span", "", parts)]);
-  button.addEventListener("click", () => show(at));
+  const time = make("span", "at", [`${inSeconds(at)} s`]);
+  const button = make("button", isFold ? "fold" : "", [time, make("span", "", parts)]);
+  button.addEventListener("click", () => choose(at));
   return button;
 }
 
@@ -151,6 +177,9 @@ function showTables() {
   const table = make("table", "", [head, make("tbody", "", [...factRows(members), ...logRows(members)])]);
   table.style.minWidth = `${6 + 7 * members.length}em`;
   byId("facts").replaceChildren(table);
+
+  const states = legendOf(table, ENTRY_STATES);
+  byId("legend").replaceChildren(...(states.length > 0 ? ["Each entry begins with its term.", ...states] : []));
 }
 
 function markStory() {
@@ -165,47 +194,92 @@ function markStory() {
   }
 }
 
-/** @param {number} x */
-function scrollLanesTo(x) {
-  const figure = byId("lanes");
-  const isVisible = figure.scrollLeft <= x && x <= figure.scrollLeft + figure.clientWidth;
-  if (!isVisible) figure.scrollLeft = x - figure.clientWidth / 2;
+/**
+ * Where the time begins in a picture of the lanes, and its whole width.
+ * @param {SVGSVGElement} picture
+ */
+function extentOf(picture) {
+  return { left: Number(picture.dataset.left), width: picture.viewBox.baseVal.width };
 }
 
 /** @param {number} at */
 function show(at) {
   now = Math.min(Math.max(at, moments.zero), moments.end);
-  shownMax = SHOWN;
   timeField.value = inSeconds(now);
+  byId("members-at").textContent = `The members at ${inSeconds(now)} s`;
 
-  const { left, width, from, lasts } = moments.lanes;
-  const x = left + ((width - left) * (now - from)) / lasts;
-  cursor.setAttribute("d", `M${x} 38V99999`);
-  scrollLanesTo((x * lanes.clientWidth) / width);
+  for (const picture of pictures) {
+    const { left, width } = extentOf(picture);
+    const x = left + ((width - left) * (now - moments.lanes.from)) / moments.lanes.lasts;
+    picture.querySelector(".cursor")?.setAttribute("d", `M${x} 38V99999`);
+  }
 
   showTables();
   markStory();
   document.dispatchEvent(new CustomEvent("moment", { detail: now }));
 }
 
-/** @param {MouseEvent} event */
-function showAtPointer(event) {
-  const box = lanes.getBoundingClientRect();
-  const { left, width, from, lasts } = moments.lanes;
-  const x = ((event.clientX - box.left) * width) / box.width;
-  show(from + (lasts * (x - left)) / (width - left));
+/**
+ * Shows a moment that the reader has chosen.
+ * @param {number} at
+ */
+function choose(at) {
+  pause();
+  isAtOpening = false;
+  shownMax = SHOWN;
+  show(at);
 }
 
-lanes.addEventListener("click", showAtPointer);
-lanes.addEventListener("mousemove", (event) => event.buttons === 1 && showAtPointer(event));
-byId("lanes").addEventListener("keydown", (event) => {
-  const step = { ArrowLeft: -STEP, ArrowRight: STEP }[event.key];
-  if (!step) return;
-  event.preventDefault();
-  show(now + step);
-});
-timeField.addEventListener("change", () => show(moments.zero + 1e9 * Number(timeField.value)));
+/**
+ * @param {SVGSVGElement} picture
+ * @param {MouseEvent} event
+ */
+function chooseAtPointer(picture, event) {
+  const box = picture.getBoundingClientRect();
+  const { left, width } = extentOf(picture);
+  const x = ((event.clientX - box.left) * width) / box.width;
+  choose(moments.lanes.from + (moments.lanes.lasts * (x - left)) / (width - left));
+}
 
-cursor.id = "cursor";
+function pause() {
+  clearInterval(player);
+  player = undefined;
+  byId("play").textContent = "Play";
+}
+
+/** Plays to the end of the lanes. The page opens at the outcome, so the first time it plays from their beginning. */
+function play() {
+  const end = Math.min(moments.lanes.from + moments.lanes.lasts, moments.end);
+  choose(isAtOpening || now >= end ? moments.lanes.from : now);
+
+  byId("play").textContent = "Pause";
+  player = setInterval(() => {
+    show(Math.min(now + FRAME_MS * 1e6 * Number(speedField.value), end));
+    if (now >= end) pause();
+  }, FRAME_MS);
+}
+
+function playOrPause() {
+  if (player === undefined) play();
+  else pause();
+}
+
+for (const picture of pictures) {
+  picture.appendChild(document.createElementNS(picture.namespaceURI, "path")).classList.add("cursor");
+  picture.addEventListener("click", (event) => chooseAtPointer(picture, event));
+  picture.addEventListener("mousemove", (event) => event.buttons === 1 && chooseAtPointer(picture, event));
+}
+byId("lanes").addEventListener("keydown", (event) => {
+  const keys = { ArrowLeft: () => choose(now - STEP), ArrowRight: () => choose(now + STEP), " ": playOrPause };
+  const act = keys[/** @type {keyof keys} */ (event.key)];
+  if (!act) return;
+  event.preventDefault();
+  act();
+});
+byId("play").addEventListener("click", playOrPause);
+timeField.addEventListener("focus", pause);
+timeField.addEventListener("change", () => choose(moments.zero + 1e9 * Number(timeField.value)));
+
+byId("hint").append("Click to choose a moment.", ...legendOf(byId("lanes"), LANE_COLOURS));
 storyLines.forEach((line) => byId("story").append(line));
 show(moments.opensAt);

@@ -1,6 +1,6 @@
 //! The data with which the page shows any moment. `moment.js` has the types.
 
-use holdfast_incident::page::lanes::{LEFT, Picture, WIDTH};
+use holdfast_incident::page::lanes::Picture;
 use holdfast_sim::plan::MS;
 use holdfast_sim::world::RunOutput;
 use serde_json::{Value, json};
@@ -14,7 +14,8 @@ pub fn write(output: &RunOutput, picture: &Picture, opens_at_ns: u64) -> Value {
     let mut writer = Writer { texts: Texts::default(), never_ns: output.history.end.at_ns + 1 };
     let members: Value =
         facts.members.iter().enumerate().map(|(m, member)| writer.member(m, member)).collect();
-    let story: Value = story::lines(output).iter().map(|line| json!([line.at_ns, line.text])).collect();
+    let story: Value =
+        story::folded_lines(output).iter().map(|line| json!([line.at_ns, line.text, line.is_fold])).collect();
     let [from_ns, until_ns] = [picture.span_ms.start, picture.span_ms.end]
         .map(|ms| output.plan.duration.lead_in_ns + ms.unsigned_abs() * MS);
 
@@ -22,7 +23,7 @@ pub fn write(output: &RunOutput, picture: &Picture, opens_at_ns: u64) -> Value {
         "zero": output.plan.duration.lead_in_ns,
         "end": output.history.end.at_ns,
         "opensAt": opens_at_ns,
-        "lanes": { "left": LEFT, "width": WIDTH, "from": from_ns, "lasts": until_ns - from_ns },
+        "lanes": { "from": from_ns, "lasts": until_ns - from_ns },
         "story": story,
         "headings": MemberFacts::default().sections().map(|(heading, _)| heading),
         "members": members,

@@ -93,7 +93,7 @@ const KEYS = {
 
 document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || !messagesPanel.open) return;
-  if (event.target.closest?.("#lanes, #columns")) return;
+  if (event.target.closest?.("#player, #lanes, #columns")) return;
   if (event.target instanceof HTMLInputElement && event.target.type === "search") return;
   if (event.target.id === "failure" && event.key.startsWith("Arrow")) return;
   const act = KEYS[event.key];

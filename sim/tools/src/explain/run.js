@@ -114,7 +114,7 @@ function isUp(member, event) {
 }
 
 const seconds = (ns) => (ns / 1e9).toFixed(6);
-const name = (member) => (member < 0 ? "none" : "m" + member);
+const name = (member) => (member < 0 ? "none" : run.names[member]);
 const textOf = (number) => (number < 0 ? "" : run.texts[number]);
 
 function took(ns) {

@@ -15,8 +15,16 @@ use holdfast_sim_tools::explain::{Page, Subject, Window};
 use crate::answers::{assert_has, steps};
 use crate::guide;
 
+/// Widths of windows. Chromium opens none that is narrower.
+const WIDE: u32 = 1280;
+const NARROW: u32 = 500;
+
 /// The document of a page after a browser has loaded it.
 fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
+    loaded_in_window(chromium, folder, html, WIDE)
+}
+
+fn loaded_in_window(chromium: &Path, folder: &Path, html: &str, width: u32) -> String {
     let file = folder.join("page.html");
     std::fs::write(&file, html).expect("the folder was created by the test");
     // The file belongs to the user that runs the test. Chromium refuses to start its sandbox as root.
@@ -26,6 +34,7 @@ fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
         .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
         .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
         .arg(format!("--user-data-dir={}", folder.join("profile").display()))
+        .arg(format!("--window-size={width},900"))
         .args(["--virtual-time-budget=2000", "--dump-dom"])
         .arg(format!("file://{}", file.display()))
         .output()
@@ -38,6 +47,21 @@ fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
 fn with_script(html: &str, script: &str) -> String {
     let pause = "const pause = () => new Promise((resume) => setTimeout(resume, 100));";
     html.replace("</body>", &format!("<script type=\"module\">{pause}{script}</script></body>"))
+}
+
+/// What a script passes to `note` in a page, a line for each call.
+fn noted(chromium: &Path, html: &str, width: u32, script: &str) -> String {
+    let tools = "const notes = document.body.appendChild(document.createElement('output'));
+        const note = (text) => notes.append(`${text}\\n`);
+        const one = (selector) => document.querySelector(selector);
+        const texts = (selector) => [...document.querySelectorAll(selector)].map((it) => it.textContent).join('; ');
+        const goTo = (seconds) => { one('#time').value = seconds; one('#time').dispatchEvent(new Event('change')); };";
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let dom =
+        loaded_in_window(chromium, scratch.path(), &with_script(html, &format!("{tools}{script}")), width);
+
+    let (_, from) = dom.split_once("<output>").expect("the script has run");
+    from.split_once("</output>").expect("the element ends").0.to_owned()
 }
 
 /// A run whose planted fault is detected after some partitions and elections.
@@ -152,4 +176,65 @@ fn browser_shows_the_moment_of_a_click_and_keeps_keys_as_text() {
         "[...document.querySelectorAll('#story button')].find((it) => it.textContent.includes('get last')).click();",
     );
     assert!(at_the_end.contains("committed") && !at_the_end.contains("diverges"), "{at_the_end}");
+}
+
+#[test]
+fn browser_plays_and_pauses() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let html = guide::page(steps("move leader m0; at 3s isolate m0; at 8s heal")).html;
+
+    // The browser's time is virtual.
+    let script = "const now = () => Number(one('#time').value);
+        one('#play').click(); note(`${texts('#play')} from ${now()}`);
+        await pause(); await pause(); one('#play').click();
+        const pausedAt = now(); await pause(); note(`${texts('#play')} ${pausedAt > 0} ${now() === pausedAt}`);
+        one('#speed').value = 5; goTo(10); one('#play').click(); note(`${texts('#play')} from ${now()}`);
+        for (let n = 0; n < 10; n++) await pause();
+        note(`${texts('#play')} ${now() > 10}`);";
+    assert_eq!(
+        noted(&chromium, &html, WIDE, script),
+        "Pause from 0\nPlay true true\nPause from 10\nPlay true\n"
+    );
+}
+
+#[test]
+fn browser_draws_who_reaches_whom_and_explains_only_what_occurs() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let plan = steps(
+        "holder ann to=m1; move leader m0; at 3s isolate m0; put m0 k lost waits=false; at 8s heal;
+        at 10s cut from=m1 to=m2; at 11s heal; isolate ann; at 12s heal; kill m2; at 14s get m0 k",
+    );
+    let script = "for (const seconds of [2.9, 7, 10.5, 11.5, 13]) {
+        goTo(seconds);
+        const counts = ['open', 'cut', 'one-way'].map((kind) => document.querySelectorAll(`#links .${kind}`).length);
+        note(`${counts} ${texts('#legend').includes('diverge')} [${texts('#troubles li')}]`);
+    }";
+
+    let expected = [
+        "4,0,0 false []",
+        "2,2,0 true [m0 and m1 do not reach each other; m0 and m2 do not reach each other]",
+        "3,0,1 false [m2 reaches m1, but not the reverse]",
+        "3,1,0 false [m1 and ann do not reach each other]",
+        "2,0,0 false []",
+    ];
+    assert_eq!(Vec::from_iter(noted(&chromium, &guide::page(plan).html, WIDE, script).lines()), expected);
+}
+
+#[test]
+fn browser_fits_the_lanes_into_a_narrow_window() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let incident = expired_lease();
+    // The page of an incident forbids all scripts, and so also the one that measures it.
+    let of_incident =
+        page::write(&incident, &why::all(&incident, None), &[]).replace("Content-Security", "No");
+    let of_run = guide::page(steps("holder ann; at 3s isolate leader; at 8s heal")).html;
+
+    let script = "const figure = one('figure');
+        const shown = [...figure.children].filter((it) => it.getBoundingClientRect().width > 0);
+        const fits = [figure, document.documentElement].every((it) => it.scrollWidth <= it.clientWidth);
+        note(`${shown.map((it) => it.classList)} ${fits}`);";
+    for html in [of_incident, of_run] {
+        assert_eq!(noted(&chromium, &html, NARROW, script), "narrow true\n");
+        assert_eq!(noted(&chromium, &html, WIDE, script), "wide true\n");
+    }
 }

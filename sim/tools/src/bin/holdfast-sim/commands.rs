@@ -8,6 +8,7 @@ mod every_effect;
 mod exceptions;
 mod explain;
 mod failures;
+mod help;
 mod history;
 mod incident;
 mod inspect;
@@ -26,7 +27,7 @@ mod why;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
 use holdfast_sim::run::{Job, Worlds, program};
@@ -101,7 +102,8 @@ enum Command {
 
 pub fn main() -> ExitCode {
     end_quietly_on_a_closed_pipe();
-    match Cli::parse().command {
+    let arguments = help::with_two_lists(Cli::command()).get_matches();
+    match Cli::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit()).command {
         Command::Demo(demo) => demo.run(),
         Command::Incident(incident) => incident.run(),
         Command::Recording(recording) => recording.run(),

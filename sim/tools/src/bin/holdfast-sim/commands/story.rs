@@ -7,7 +7,7 @@ use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
-use holdfast_sim_tools::story::describe_run;
+use holdfast_sim_tools::story::{folded_lines, lines, with_times};
 
 use super::{Seed, refuse};
 
@@ -15,6 +15,9 @@ use super::{Seed, refuse};
 pub struct Story {
     #[command(flatten)]
     seed: Seed,
+    /// Print repeated lines too, instead of folding them.
+    #[arg(long)]
+    all: bool,
 }
 
 impl Story {
@@ -32,7 +35,8 @@ impl Story {
         }
         let (result, output) = run_world(World::new(plan, false).with_record());
         println!("{}\n", Answer::of(&output, result.as_ref().err()));
-        describe_run(&output).iter().for_each(|line| println!("{line}"));
+        let story = if self.all { lines(&output) } else { folded_lines(&output) };
+        with_times(&output, &story).iter().for_each(|line| println!("{line}"));
         match result {
             Ok(_) => {
                 println!("\nAll checks passed.");
