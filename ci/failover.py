@@ -5,7 +5,6 @@ follower acknowledges a put. Prints the table for docs/reference/figures.md.
 """
 
 import argparse
-import os
 import statistics
 import subprocess
 import tempfile
@@ -13,12 +12,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from local_cluster import START_S, Cluster, Product, wait_for
+from hosts import Host, add_bridge
+from local_cluster import START_S, Cluster, Product
 
 SIZE = 3
-BRIDGE = "members"
-# It exists only in the namespaces of this program.
-NETWORK = "10.83.0"
 # etcd loses a put that it has forwarded to a dead leader, so the client must send another one.
 ATTEMPT_S = 0.05
 # Members measure their round trips once a second.
@@ -39,33 +36,6 @@ DEATHS = [
     Death("it is killed, and its address vanishes", loses_address=True),
     Death("the machine goes silent", is_killed=False, loses_address=True),
 ]
-
-
-def ip(words: str, prefix: tuple[str, ...] = ()) -> None:
-    subprocess.run([*prefix, "ip", *words.split()], check=True)
-
-
-class Host:
-    """A network namespace with one address on the bridge."""
-
-    def __init__(self, number: int) -> None:
-        self.address = f"{NETWORK}.{number + 2}"
-        self.link = f"host{number}"
-
-        holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
-        namespace = f"/proc/{holder.pid}/ns/net"
-        wait_for(START_S, lambda: os.readlink(namespace) != os.readlink("/proc/self/ns/net"))
-        self.enter = ("/usr/bin/nsenter", f"--net={namespace}")
-
-        ip(f"link add {self.link} master {BRIDGE} up type veth peer name eth0 netns {holder.pid}")
-        for words in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
-            ip(words, self.enter)
-
-    def unplug(self) -> None:
-        ip(f"link set {self.link} nomaster")
-
-    def plug(self) -> None:
-        ip(f"link set {self.link} master {BRIDGE}")
 
 
 class SpreadCluster(Cluster):
@@ -148,8 +118,7 @@ def main() -> None:
     arguments = parser.parse_args()
     products = [Product("Holdfast", arguments.holdfast / "holdfast"), Product("etcd", arguments.etcd / "etcd")]
 
-    ip(f"link add {BRIDGE} up type bridge")
-    ip(f"address add {NETWORK}.1/24 dev {BRIDGE}")
+    add_bridge()
     hosts = [Host(number) for number in range(SIZE)]
 
     print("| the leader | Holdfast, ms | etcd, ms |\n| --- | --- | --- |")
