@@ -9,10 +9,12 @@ use holdfast_core::boundary::StreamOp;
 use holdfast_core::state::STATE_VERSION;
 
 use crate::fields::{Fields, Kind, Kinds, Visit};
+use crate::filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
 use crate::format::{
     COUNT, FLAG, Format, Group, Links, Member, Name, Number, OneOf, Plain, TEXT, TIME, Within, Worded, quoted,
 };
-use crate::holder::Holder;
+use crate::holder::{CLOCK_RATE_MAX, Holder};
+use crate::link_fault::{LinkFault, side_fields};
 use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::named_enum;
 use crate::occurrence::Occurrence;
@@ -35,6 +37,8 @@ pub enum Action {
     Cut { from: MemberGroup, to: MemberGroup, both: bool },
     /// Blocks messages on these links, as sender and receiver.
     CutLinks(Vec<(usize, usize)>),
+    /// From now on, the links between two groups lose or delay messages. `both`: in both directions.
+    Impair { from: MemberGroup, to: MemberGroup, both: bool, fault: LinkFault },
     /// Cuts members off from their clients.
     CutClients(MemberGroup),
     /// Closes the connections of clients to these members. The clients can connect again at once.
@@ -121,6 +125,10 @@ impl Kind for Action {
         ("lose_replies", || Action::LoseReplies(1)),
         ("cut from", || Action::Cut { from: MANY, to: MANY, both: false }),
         ("cut", || Action::Cut { from: MANY, to: MANY, both: true }),
+        ("loss from", || impair(false, LinkFault::Loss(0.0))),
+        ("loss", || impair(true, LinkFault::Loss(0.0))),
+        ("delay from", || impair(false, LinkFault::Delay(0))),
+        ("delay", || impair(true, LinkFault::Delay(0))),
         ("firewall", || Action::Firewall { from: MANY, to: MANY }),
         ("heal", || Action::Heal(None)),
         ("crash after_event", || {
@@ -186,6 +194,7 @@ impl Kind for Action {
             Action::Holder(holder) => holder.fields(f),
             Action::Unlock(name) => f.only(Name, name),
             Action::Cut { .. }
+            | Action::Impair { .. }
             | Action::CutLinks(_)
             | Action::CutClients(_)
             | Action::CloseConnections(_)
@@ -228,7 +237,7 @@ impl Kind for Action {
             }
             Action::Clock { member, rate } => {
                 f.need("member", Member, member)?;
-                f.need("rate", Within(0.01..1.99), rate)
+                f.need("rate", Within(0.01..CLOCK_RATE_MAX), rate)
             }
             Action::WallClock { member, ahead_s } => wall_clock_fields(member, ahead_s, f),
             Action::Open { to, by, op, reads } => {
@@ -251,6 +260,9 @@ impl Kind for Action {
     fn is_like(&self, other: &Action) -> bool {
         match (self, other) {
             (Action::Cut { both: one, .. }, Action::Cut { both: other, .. }) => one == other,
+            (Action::Impair { fault: one, .. }, Action::Impair { fault: other, .. }) => {
+                discriminant(one) == discriminant(other)
+            }
             (Action::DisturbFlush { fault: one, .. }, Action::DisturbFlush { fault: other, .. }) => {
                 discriminant(one) == discriminant(other)
             }
@@ -269,11 +281,10 @@ impl Action {
     fn link_fields(&mut self, f: &mut Fields<'_>) -> Read<()> {
         let error = f.error("`rest` means all members that are not on the other side");
         match self {
-            Action::Cut { from, to, both } => {
-                let (key, other_key) = if *both { ("between", "and") } else { ("from", "to") };
-                f.need(key, Group, from)?;
-                f.need(other_key, Group, to)?;
-                if (&*from, &*to) == (&MemberGroup::Rest, &MemberGroup::Rest) { Err(error) } else { Ok(()) }
+            Action::Cut { from, to, both } => side_fields(from, to, *both, f),
+            Action::Impair { from, to, both, fault } => {
+                side_fields(from, to, *both, f)?;
+                fault.fields(f)
             }
             Action::CutLinks(links) => f.need("links", Links, links),
             Action::CutClients(members) => f.need("clients_of", Group, members),
@@ -401,6 +412,10 @@ impl Action {
     }
 }
 
+fn impair(both: bool, fault: LinkFault) -> Action {
+    Action::Impair { from: MANY, to: MANY, both, fault }
+}
+
 fn flush_fault(fault: FlushFault) -> Action {
     Action::DisturbFlush { member: ONE, occurrence: NEXT, fault }
 }
@@ -434,7 +449,9 @@ impl Format<Option<String>> for Healed {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<Option<String>> {
         match item.text()? {
             name if name == "all" => Ok(None),
-            name if member_number(&name).is_some() && !known.names.contains(&name) => {
+            name if member_number(&name).or(known.given_member(&name)).is_some()
+                && !known.names.contains(&name) =>
+            {
                 Err(item.error_at("`heal` takes no member, but the name that `as` has given to a fault"))
             }
             _ => Name.read(item, known).map(Some),
@@ -549,46 +566,3 @@ impl DamageKind {
         }
     }
 }
-
-/// What happens to messages that match a filter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FilterAction {
-    /// The message waits until it is released.
-    Hold,
-    /// The message is delivered, and a copy waits until it is released.
-    Copy,
-    Drop,
-}
-
-/// Which messages match. `None`: any.
-#[derive(Clone, Debug, PartialEq)]
-pub struct MessageFilter {
-    /// A kind of message, one of `MESSAGE_KINDS`.
-    pub kind: Option<&'static str>,
-    pub from: Option<MemberGroup>,
-    pub to: Option<MemberGroup>,
-    /// Largest number of messages that match.
-    pub count: u64,
-}
-
-/// Kinds of messages between members.
-pub const MESSAGE_KINDS: [&str; 18] = [
-    "append",
-    "append_response",
-    "vote",
-    "vote_response",
-    "pre_vote",
-    "pre_vote_response",
-    "heartbeat",
-    "heartbeat_response",
-    "snapshot",
-    "timeout_now",
-    "raft",
-    "forward",
-    "request",
-    "response",
-    "snapshot_chunk",
-    "snapshot_ack",
-    "ping",
-    "version",
-];

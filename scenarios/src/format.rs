@@ -149,7 +149,8 @@ impl Format<String> for Name {
             Ok(name)
         } else {
             let roles = ROLES.iter().map(|(role, _)| *role);
-            let hint = did_you_mean(&name, known.names.iter().map(String::as_str).chain(roles));
+            let names = known.names.iter().chain(known.member_names.given());
+            let hint = did_you_mean(&name, names.map(String::as_str).chain(roles));
             Err(item.error_at(format!("no earlier step has the name `{name}`{hint}")))
         }
     }
@@ -180,11 +181,17 @@ impl Format<MemberRef> for Member {
         let text = item.text()?;
         match ROLES.iter().find(|(role, _)| *role == text) {
             Some((_, member)) => Ok(member.clone()),
-            None => match member_number(&text).filter(|_| !known.names.contains(&text)) {
+            None => match known
+                .given_member(&text)
+                .or(member_number(&text))
+                .filter(|_| !known.names.contains(&text))
+            {
                 Some(number) if number < known.members => Ok(MemberRef::Number(number)),
                 Some(_) if text.starts_with('m') => {
-                    let last = known.members.saturating_sub(1);
-                    Err(item.error_at(format!("there is no member {text}; the members are m0 to m{last}")))
+                    let [first, last] =
+                        [0, known.members.saturating_sub(1)].map(|m| known.member_names.of(m));
+                    Err(item
+                        .error_at(format!("there is no member {text}; the members are {first} to {last}")))
                 }
                 None if text == "all" && !known.names.contains(&text) => {
                     Err(item.error_at(format!("`{}` takes a single member", item.key())))

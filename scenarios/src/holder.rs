@@ -2,14 +2,17 @@
 
 use holdfast_core::request::PutRequest;
 
-use crate::action::{Action, Down};
+use crate::action::Action;
 use crate::fields::Fields;
 use crate::format::{FLAG, Group, Number, TEXT, TIME};
 use crate::members::{MemberGroup, MemberRef};
 use crate::table::Read;
 
 const MS: u64 = 1_000_000;
-const TTL_S_MAX: u64 = 3600;
+/// How many times too fast the clock of a member or a holder may run.
+pub const CLOCK_RATE_MAX: f64 = 100.0;
+
+const TTL_S_MAX: u64 = 86_400;
 const WRITE_PAUSE_NS_MIN: u64 = 10 * MS;
 
 /// How a step starts a holder.
@@ -26,15 +29,28 @@ pub struct Holder {
     pub writes_ns: u64,
     /// Whether each write is conditional on its key in the lock.
     pub is_fenced: bool,
+    /// Whether it finds out with pings that a member is silent, as etcdctl does.
+    pub pings: bool,
 }
 
 /// What a fault means for a holder.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HolderFault {
-    Pause { lasts_ns: u64 },
-    Suspend { lasts_ns: u64 },
-    Clock { rate: f64 },
-    Kill,
+    Pause {
+        lasts_ns: u64,
+    },
+    Suspend {
+        lasts_ns: u64,
+    },
+    Clock {
+        rate: f64,
+    },
+    /// `down_ns`: the time after which another process starts.
+    Kill {
+        down_ns: Option<u64>,
+    },
+    /// Another process starts, unless the last one still runs.
+    Start,
     Isolate,
 }
 
@@ -48,6 +64,7 @@ impl Default for Holder {
             ttl_s: 10,
             writes_ns: 1000 * MS,
             is_fenced: false,
+            pings: false,
         }
     }
 }
@@ -73,6 +90,7 @@ impl Holder {
         f.set("writes", TIME, &mut self.writes_ns)?;
         self.writes_ns = self.writes_ns.max(WRITE_PAUSE_NS_MIN);
         f.field("fenced", FLAG, &mut self.is_fenced)?;
+        f.field("pings", FLAG, &mut self.pings)?;
 
         if self.to == MemberGroup::Of(Vec::new()) { Err(f.error("`to` needs a member")) } else { Ok(()) }
     }
@@ -87,17 +105,14 @@ impl Action {
             }
             Action::Pause { members, lasts_ns } => (members, HolderFault::Pause { lasts_ns: *lasts_ns }),
             Action::Suspend { members, lasts_ns } => (members, HolderFault::Suspend { lasts_ns: *lasts_ns }),
-            Action::Crash { members, down: Down::Random | Down::UntilStarted, .. } => {
-                (members, HolderFault::Kill)
-            }
+            Action::Crash { members, .. } => (members, HolderFault::Kill { down_ns: self.lasts_ns() }),
+            Action::Start(members) => (members, HolderFault::Start),
             Action::Cut { from, to: MemberGroup::Rest | MemberGroup::All, both: true } => {
                 (from, HolderFault::Isolate)
             }
             _ => return None,
         };
 
-        let MemberGroup::Of(members) = group else { return None };
-        let [MemberRef::Named(name)] = &members[..] else { return None };
-        Some((name, fault))
+        Some((group.only_name()?, fault))
     }
 }

@@ -11,9 +11,12 @@
 
 mod action;
 pub mod fields;
+mod filter;
 pub mod format;
 pub mod former_names;
 mod holder;
+mod link_fault;
+mod member_names;
 mod members;
 mod names;
 mod occurrence;
@@ -29,10 +32,12 @@ mod text;
 mod users;
 
 pub use action::{
-    Accident, Action, CrashTrigger, Damage, DamageKind, Down, FilterAction, FlushFault, MESSAGE_KINDS,
-    MessageFilter, Part, STATE_VERSIONS,
+    Accident, Action, CrashTrigger, Damage, DamageKind, Down, FlushFault, Part, STATE_VERSIONS,
 };
-pub use holder::{Holder, HolderFault};
+pub use filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
+pub use holder::{CLOCK_RATE_MAX, Holder, HolderFault};
+pub use link_fault::{HolderLink, LinkFault};
+pub use member_names::{MemberNames, NameList};
 pub use members::{Cluster, MemberGroup, MemberRef, links, member_number};
 pub use occurrence::{Occurrence, OccurrenceCounter};
 pub use outcome::{RequestOutcome, is_unknown};

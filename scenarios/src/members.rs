@@ -85,6 +85,10 @@ pub trait Cluster {
     /// The member with this name, or to which an earlier step gave it.
     fn named(&self, name: &str) -> Option<usize>;
 
+    fn is_holder(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Whether the member has applied all committed entries. True for one that does not run.
     fn has_caught_up(&self, m: usize) -> bool;
 
@@ -135,13 +139,15 @@ fn group(
 
 impl Action {
     /// The action with numbers instead of the roles and names of members, and with links instead of the two sides of a
-    /// partition. Errors: a role or name to which no member corresponds at this moment.
+    /// partition among members. A holder keeps its name. Errors: a role or name to which no member corresponds at
+    /// this moment.
     pub fn resolved(&self, cluster: &dyn Cluster) -> Result<Action, String> {
         let mut action = self.clone();
         let mut others = BTreeSet::new();
         for finds_rest in [false, true] {
             action.visit_members(&mut |members| {
-                if (*members == MemberGroup::Rest) == finds_rest {
+                let is_holder = members.only_name().is_some_and(|name| cluster.is_holder(name));
+                if (*members == MemberGroup::Rest) == finds_rest && !is_holder {
                     let found = group(cluster, members, &others)?;
                     *members = MemberGroup::of(found.iter().copied());
                     others.extend(found);
@@ -150,6 +156,7 @@ impl Action {
             })?;
         }
         Ok(match action {
+            action if action.holder_link().is_some() => action,
             Action::Cut { from, to, both } => Action::CutLinks(links(&from.numbers(), &to.numbers(), both)),
             action => action,
         })

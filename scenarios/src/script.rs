@@ -12,6 +12,7 @@ use crate::action::{Action, Down};
 use crate::fields::Fields;
 use crate::format::{COUNT, Format, Group, INTEGER, Member, Number, TEXT};
 use crate::holder::Holder;
+use crate::member_names::MemberNames;
 use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::step::{Expect, ExpectedResponse, ScenarioStep, StepRequest, When};
 use crate::table::{FileError, Item, Read, Table};
@@ -49,6 +50,7 @@ const FILL_OPS: usize = 100;
 pub struct Known {
     /// Number of members.
     pub members: usize,
+    pub member_names: MemberNames,
     /// Names of members, and those that earlier steps defined.
     pub names: BTreeSet<String>,
     /// Those of the names that belong to holders.
@@ -79,6 +81,11 @@ impl Known {
     pub fn named<'a>(members: impl IntoIterator<Item = &'a str>) -> Known {
         let names: BTreeSet<String> = members.into_iter().map(str::to_owned).collect();
         Known { members: names.len(), names, ..Known::default() }
+    }
+
+    /// The number of the member that the key `names` calls so.
+    pub(crate) fn given_member(&self, name: &str) -> Option<usize> {
+        self.member_names.number_of(name, self.members)
     }
 
     /// Reads all steps. `line_of` returns the line of an offset.
@@ -164,13 +171,17 @@ impl Known {
         if let Action::Holder(Holder { name, .. }) = &step.action {
             let is_reserved =
                 ["", "leader", "old_leader", "follower", "all", "rest"].contains(&name.as_str());
-            if is_reserved || member_number(name).is_some() || !self.names.insert(name.clone()) {
+            let is_of_member = self.given_member(name).or(member_number(name)).is_some();
+            if is_reserved || is_of_member || !self.names.insert(name.clone()) {
                 return Err(format!("a holder needs a name of its own, and `{name}` is taken"));
             }
             self.holders.insert(name.clone());
         }
         if let Some(name) = step.name.as_ref().filter(|name| self.holders.contains(*name)) {
             return Err(format!("`{name}` is the name of a holder"));
+        }
+        if let Some(name) = step.name.as_ref().filter(|name| self.given_member(name).is_some()) {
+            return Err(format!("`{name}` is the name of a member"));
         }
         if let Action::Unlock(name) = &step.action
             && !self.holders.contains(name)
@@ -181,9 +192,13 @@ impl Known {
             return Ok(());
         }
 
-        step.action.members().iter().try_for_each(|member| match member {
+        let link = step.action.link_of(&|name| self.holders.contains(name));
+        let members =
+            link.map_or_else(|| step.action.members(), |link| Action::Start(link.members.clone()).members());
+        members.iter().try_for_each(|member| match member {
             MemberRef::Named(name) if self.holders.contains(name) => Err(format!(
-                "`{name}` is a holder, so it can only stand alone in pause, suspend, clock, isolate, kill or unlock"
+                "`{name}` is a holder, so it can only stand alone in pause, suspend, clock, isolate, kill, restart, \
+                 start or unlock, or on one side of cut, loss or delay"
             )),
             _ => Ok(()),
         })

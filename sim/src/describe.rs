@@ -15,7 +15,7 @@ use holdfast_core::status::Status;
 use holdfast_incident::words::printable;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::{
-    Action, Condition, Expect, ExpectedResponse, MemberGroup, MemberRef, RequestOutcome,
+    Action, Condition, Expect, ExpectedResponse, MemberGroup, MemberNames, MemberRef, RequestOutcome,
 };
 
 use crate::history::StreamMessage;
@@ -279,22 +279,24 @@ pub fn expectation(expect: &Expect) -> String {
     }
 }
 
-pub fn condition(condition: &Condition) -> String {
+pub fn condition(names: &MemberNames, condition: &Condition) -> String {
     match condition {
         Condition::Leader => "a member leads".to_owned(),
         Condition::NoLeader => "no member leads".to_owned(),
-        Condition::Leads(leader) => format!("{} leads", member(leader)),
-        Condition::LeaderOtherThan(members) => format!("another member than {} leads", group(members)),
-        Condition::CaughtUp(members) => format!("all committed entries are applied by {}", group(members)),
+        Condition::Leads(leader) => format!("{} leads", member(names, leader)),
+        Condition::LeaderOtherThan(members) => format!("another member than {} leads", group(names, members)),
+        Condition::CaughtUp(members) => {
+            format!("all committed entries are applied by {}", group(names, members))
+        }
         Condition::Answered(name) => format!("the request `{name}` has a response"),
-        Condition::SnapshotAt(follower) => format!("{} installs a snapshot", member(follower)),
+        Condition::SnapshotAt(follower) => format!("{} installs a snapshot", member(names, follower)),
         Condition::Messages { name, count } => format!("the filter `{name}` has {count} messages"),
     }
 }
 
-pub fn member(member: &MemberRef) -> String {
+pub fn member(names: &MemberNames, member: &MemberRef) -> String {
     match member {
-        MemberRef::Number(m) => format!("m{m}"),
+        MemberRef::Number(m) => names.of(*m),
         MemberRef::Leader => "the leader".to_owned(),
         MemberRef::OldLeader => "the old leader".to_owned(),
         MemberRef::Follower => "a follower".to_owned(),
@@ -302,7 +304,8 @@ pub fn member(member: &MemberRef) -> String {
     }
 }
 
-pub fn group(group: &MemberGroup) -> String {
+pub fn group(names: &MemberNames, group: &MemberGroup) -> String {
+    let member = |one| member(names, one);
     match group {
         MemberGroup::Of(members) => match &members[..] {
             [others @ .., last] if !others.is_empty() => {
@@ -328,9 +331,9 @@ pub fn command(command: &ModelCommand) -> String {
 }
 
 /// An action as a file contains it.
-pub fn action(action: &Action) -> String {
+pub fn action(names: &MemberNames, action: &Action) -> String {
     if let Action::Call { to, call } = action {
-        return format!("request to {}: {}", member(to), request(&call.request));
+        return format!("request to {}: {}", member(names, to), request(&call.request));
     }
     let mut text = Fields::writer();
     text.kind(&mut action.clone()).map_or_else(|_| in_words(action), |_| text.lines())

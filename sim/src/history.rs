@@ -174,6 +174,8 @@ pub struct Figures {
 pub struct RunBounds {
     /// Largest rate error of the members' clocks.
     pub drift: f64,
+    /// The speed of the fastest clock, if that is beyond the drift.
+    pub clock_rate_max: f64,
     /// Smallest effective TTL in seconds.
     pub ttl_min_s: i64,
     pub txn_ops_max: usize,
@@ -205,6 +207,18 @@ pub struct RunBounds {
     pub strict_reconfig: bool,
     /// Largest number of learners that members allow.
     pub learners_max: u32,
+}
+
+impl RunBounds {
+    /// No clock of a member runs faster.
+    pub fn fastest_rate(&self) -> f64 {
+        (1.0 + self.drift).max(self.clock_rate_max)
+    }
+
+    /// A time on the clock of a member lasts at least this share of it in true time.
+    pub fn shortest_share(&self) -> f64 {
+        (1.0 - self.drift).min(1.0 / self.fastest_rate())
+    }
 }
 
 /// A member that became leader.

@@ -18,15 +18,15 @@ mod planted_fault;
 mod profile;
 mod recording;
 mod releases;
+mod script_bounds;
 mod wipes;
 
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks};
-use holdfast_core::request::Request;
 use holdfast_core::sizes::Sizes;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::LayoutConfig;
-use holdfast_scenarios::{Action, FlushFault, ScenarioStep, named_enum};
+use holdfast_scenarios::{MemberNames, ScenarioStep, named_enum};
 
 use crate::disk::DiskFaults;
 use crate::rng::Rng;
@@ -34,7 +34,7 @@ use crate::workload::Mix;
 pub use clocks::ClockPlan;
 pub use costs::{Greed, GreedPlan};
 use faults::Draw;
-pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
+pub use faults::{CrashPoint, Crashes, Impairment, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
 pub use features::Feature;
 pub use membership::{MemberMachine, MembershipPlan};
 pub use memory::LeakPlan;
@@ -251,6 +251,9 @@ pub struct Plan {
     pub partitions: PartitionPlan,
     /// Largest error of the members' clock speeds, less than 1.
     pub drift: f64,
+    /// The speed of the fastest clock, if a step makes one faster than any drift does. Otherwise 1.
+    pub clock_rate_max: f64,
+    pub names: MemberNames,
     pub settings: ClusterSettings,
     /// `None`: the run has no users and roles.
     pub auth: Option<AuthPlan>,
@@ -366,6 +369,8 @@ impl Plan {
             network,
             partitions,
             drift,
+            clock_rate_max: 1.0,
+            names: MemberNames::default(),
             settings: ClusterSettings::draw(seed, rng, (heartbeat_ns, election_ticks)),
             auth: None,
             digest_turns: rng.log_between(200, 5000),
@@ -395,36 +400,6 @@ impl Plan {
         if self.profile == Profile::NoFaults {
             self.crashes.restart_ns.1 = self.crashes.restart_ns.1.min(SECOND);
             self.settings.auto_compaction = None;
-        }
-    }
-
-    /// Adjusts the bounds that the checks use to the faults of the script.
-    pub fn allow_for_script(&mut self) {
-        let mut holders = Vec::new();
-        for step in &self.script {
-            match &step.action {
-                Action::Holder(holder) => {
-                    holders.push(holder.name.as_str());
-                    self.duration.ttl_ns_max = self.duration.ttl_ns_max.max(holder.ttl_s * SECOND);
-                }
-                action if action.as_holder_fault().is_some_and(|(name, _)| holders.contains(&name)) => {}
-                Action::Clock { rate, .. } => self.drift = self.drift.max((1.0 - rate).abs()),
-                Action::DisturbFlush { fault: FlushFault::Stall(lasts_ns), .. }
-                | Action::SlowDisk { sync_ns: lasts_ns, .. }
-                | Action::Pause { lasts_ns, .. } => {
-                    self.duration.stalls_ns_max = self.duration.stalls_ns_max.max(*lasts_ns);
-                }
-                Action::Suspend { lasts_ns, .. } => {
-                    self.clocks.suspend_ns.1 = self.clocks.suspend_ns.1.max(*lasts_ns);
-                }
-                Action::Call { call, .. } => {
-                    if let Request::LeaseGrant(grant) = &call.request {
-                        let ttl_s = u64::try_from(grant.ttl).unwrap_or(0).min(60);
-                        self.duration.ttl_ns_max = self.duration.ttl_ns_max.max(ttl_s * SECOND);
-                    }
-                }
-                _ => {}
-            }
         }
     }
 

@@ -20,13 +20,13 @@ use std::path::{Path, PathBuf};
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{FLAG, ID, List, OneOf, Plain, TEXT, quoted};
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
-use holdfast_scenarios::{Joining, Known, take_version};
+use holdfast_scenarios::{Joining, Known, MemberNames, NameList, take_version};
 
 use crate::checks;
 use crate::marks::Mark;
 use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
 use incident::{IncidentTable, Variation};
-use settings::{Nodes, NodesFormat};
+use settings::{MEMBERS_MAX, Nodes, NodesFormat};
 
 /// Longer files are refused. They are a mistake, such as the path of a device.
 const FILE_MIB_MAX: u64 = 64;
@@ -225,13 +225,12 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
     }
     metadata.fields(f)?;
     f.set("profile", OneOf(Profile::NAMES), &mut profile)?;
-    let mut nodes = Nodes { count: 3, count_min: 3, is_fixed: true };
-    f.set("nodes", NodesFormat, &mut nodes)?;
+    let (names, mut nodes) = read_members(f)?;
     if let Some(count) = variation.members {
         nodes = Nodes { count, count_min: count, is_fixed: true };
     }
     let is_scripted = !steps.is_empty() || f.has("incident");
-    let mut plan = Plan::draw_for_scenario(seed, profile, nodes.count);
+    let mut plan = Plan { names, ..Plan::draw_for_scenario(seed, profile, nodes.count) };
     if !profile.changes_members() {
         plan.membership = MembershipPlan::none();
     }
@@ -267,7 +266,13 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
         Joining::Refused
     };
     let members = nodes.count_min + plan.membership.known_members.len();
-    let known = Known { members, joining, waits: plan.is_like_lab(), ..Known::default() };
+    let known = Known {
+        members,
+        member_names: plan.names.clone(),
+        joining,
+        waits: plan.is_like_lab(),
+        ..Known::default()
+    };
     read_script(&mut plan, text, steps, known)?;
 
     match &metadata.incident {
@@ -279,6 +284,21 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
         plan.allow_for_script();
     }
     Ok((plan, metadata))
+}
+
+/// Without `nodes`, there are as many members as `names` has.
+fn read_members(f: &mut Fields<'_>) -> Read<(MemberNames, Nodes)> {
+    let place = f.place_of("names");
+    let mut names = MemberNames::default();
+    f.set("names", NameList, &mut names)?;
+
+    let count = if names.given().is_empty() { 3 } else { names.given().len() };
+    let mut nodes = Nodes { count, count_min: count, is_fixed: true };
+    f.set("nodes", NodesFormat, &mut nodes)?;
+    if nodes.count as u64 > MEMBERS_MAX {
+        return Err(FileError::new(place, format!("a cluster starts with at most {MEMBERS_MAX} members")));
+    }
+    Ok((names, nodes))
 }
 
 fn read_script(plan: &mut Plan, text: &str, steps: Vec<Item<'_>>, mut known: Known) -> Read<()> {

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_scenarios::{Action, Cluster, Expect, MemberRef, RequestOutcome, ScenarioStep, When};
+use holdfast_scenarios::{
+    Action, Cluster, Expect, MemberNames, MemberRef, RequestOutcome, ScenarioStep, When,
+};
 
 use crate::describe;
 
@@ -22,6 +24,8 @@ pub struct Script<N> {
     pub expectations: Expectations,
     /// The step whose expectation, condition or action has ended the run.
     pub failed_step: Option<usize>,
+    /// The result that this step did not expect.
+    pub failed_outcome: Option<RequestOutcome>,
 }
 
 /// The steps whose `expect` is checked.
@@ -57,6 +61,7 @@ impl<N> Script<N> {
             pending: BTreeMap::new(),
             expectations: Expectations::All,
             failed_step: None,
+            failed_outcome: None,
         }
     }
 
@@ -125,6 +130,10 @@ pub trait Stage: Cluster + Sized {
     /// The last step is done, and its result was checked.
     fn on_end_of_script(&mut self) {}
 
+    fn member_names(&self) -> MemberNames {
+        MemberNames::default()
+    }
+
     /// The states of all members, for messages.
     fn member_states(&self) -> String;
 
@@ -188,7 +197,7 @@ pub trait Stage: Cluster + Sized {
                     step.line,
                     if step.line == 0 { "before its first step, the scenario" } else { "the step" },
                     *within_ns as f64 / 1e9,
-                    describe::condition(condition),
+                    describe::condition(&self.member_names(), condition),
                     self.member_states()
                 );
                 self.fail_step("no_progress", "condition-of-step", number as usize, what);
@@ -279,6 +288,9 @@ pub trait Stage: Cluster + Sized {
                 describe::outcome(outcome),
                 describe::expectation(&call.expect)
             );
+            if self.accepts_steps() {
+                self.script_mut().failed_outcome = Some(outcome.clone());
+            }
             self.fail_step("expect", "result-of-step", step, what);
         }
     }

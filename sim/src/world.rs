@@ -37,6 +37,7 @@ mod turn;
 mod views;
 mod wipes;
 
+use holdfast_core::base::LeaseId;
 use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
 
@@ -73,6 +74,7 @@ pub struct World {
     network: Network,
     pub clients: Clients,
     holders: Vec<HolderProcess>,
+    renewal_shift: f64,
     forks: Forks,
     faults: Faults,
     script: Script<Named>,
@@ -113,6 +115,7 @@ impl World {
             network: Network::new(plan.seed, &plan.network, plan.members_max()),
             clients: Clients::new(&plan),
             holders: Vec::new(),
+            renewal_shift: 0.0,
             forks: Forks::default(),
             faults: Faults::new(&plan),
             script: Script::new(plan.script.clone()),
@@ -135,6 +138,13 @@ impl World {
     pub fn with_timelines(mut self) -> World {
         self.env.has_timelines = true;
         self
+    }
+
+    /// Whether the holder with this lease has given up.
+    pub fn has_given_up(&self, lease: LeaseId) -> bool {
+        let mut records = self.holders.iter().map(|process| &process.record);
+        records
+            .any(|record| record.lease == lease && record.ended.is_some_and(|(_, ending)| ending.is_loss()))
     }
 
     pub fn with_expectations(mut self, expectations: Expectations) -> World {
@@ -214,6 +224,7 @@ impl World {
             counts.faults += disk.syncs_failed + disk.stalls + disk.refused_for_space;
         }
         self.env.performed.failed_step = self.script.failed_step;
+        self.env.performed.failed_outcome = self.script.failed_outcome.take();
         self.env.performed.known_members = self.known_members();
         if let Some(record) = &mut self.env.record {
             // Members that were added during the run are missing in the record so far.
@@ -237,7 +248,7 @@ impl World {
             excuses,
             counts,
             performed,
-            holders: self.holders.into_iter().map(|process| process.record).collect(),
+            holders: holders::records(self.holders),
             forks: self.forks.record,
             flush_faults,
             crash_points,

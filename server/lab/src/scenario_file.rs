@@ -7,10 +7,11 @@ use std::path::Path;
 use holdfast_core::request::Request;
 use holdfast_member::config::text_file::{self, ReadError};
 use holdfast_scenarios::fields::Fields;
+use holdfast_scenarios::format::Format;
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
 use holdfast_scenarios::{
-    Action, Condition, Down, Expect, Known, READY_SCENARIOS, ScenarioStep, StepRequest, StepUser, When,
-    take_version,
+    Action, Condition, Down, Expect, Known, MemberNames, NameList, READY_SCENARIOS, ScenarioStep,
+    StepRequest, StepUser, When, take_version,
 };
 
 use super::scenario_run::required_count;
@@ -125,10 +126,14 @@ impl Source<'_> {
                 random.error_at(format!("random faults need the simulator; replace `{key}` by steps"))
             );
         }
+        let names = file.take("names");
+        let names_place = names.as_ref().map(|names| names.at);
+        let names =
+            names.map_or(Ok(MemberNames::default()), |names| NameList.read(names, &Known::default()))?;
         let nodes = file.take("nodes").filter(|_| !self.is_built_in || members.is_none());
         let member_count = match nodes {
             Some(nodes) => member_count(nodes, members)?,
-            None => members.unwrap_or(MEMBERS_DEFAULT),
+            None => count_without_nodes(members, &names, names_place)?,
         };
         let mut flags = Vec::new();
         let mut ignored = Vec::new();
@@ -150,9 +155,12 @@ impl Source<'_> {
         ignored.extend(file.into_rest());
         let note = |item: &Item| self.message(item.at, &format!("a lab ignores `{}`", item.key()));
         let mut notes: Vec<String> = ignored.iter().map(note).collect();
+        notes.extend(
+            names_place.map(|at| self.message(at, "only the steps use `names`; a lab has n1, n2 and so on")),
+        );
         let waits = items.iter().filter(|step| step.has("waits"));
         notes.extend(waits.map(|step| self.message(step.at, "a lab ignores `waits`, and always waits")));
-        let mut steps = read_steps(items, member_count)?;
+        let mut steps = read_steps(items, Known { member_names: names, ..known(member_count, &[]) })?;
         let required_count = required_count(&steps);
         for step in &mut steps {
             step.line = self.line_of(step.line as usize);
@@ -165,8 +173,8 @@ impl Source<'_> {
 }
 
 /// Reads the steps. The `line` of each is its byte offset, which also distinguishes the steps of one line.
-fn read_steps(items: Vec<Item<'_>>, member_count: usize) -> Read<Vec<ScenarioStep>> {
-    let steps = known(member_count, &[]).read_steps(items, &|at| at as u32)?;
+fn read_steps(items: Vec<Item<'_>>, mut known: Known) -> Read<Vec<ScenarioStep>> {
+    let steps = known.read_steps(items, &|at| at as u32)?;
     if steps.is_empty() {
         return Err(FileError::new(0, "the scenario has no steps; add `step = [...]`"));
     }
@@ -174,6 +182,24 @@ fn read_steps(items: Vec<Item<'_>>, member_count: usize) -> Read<Vec<ScenarioSte
         check_step(step).map_err(|why| FileError::new(step.line as usize, why.to_string()))?;
     }
     Ok(steps)
+}
+
+/// The number of members for a file that has no `nodes`. `names_place`: where it has `names`.
+fn count_without_nodes(
+    members: Option<usize>,
+    names: &MemberNames,
+    names_place: Option<usize>,
+) -> Read<usize> {
+    let count = names.given().len();
+    let Some(at) = names_place.filter(|_| count > 0) else { return Ok(members.unwrap_or(MEMBERS_DEFAULT)) };
+
+    match members {
+        Some(other) if other != count => {
+            Err(FileError::new(at, format!("`names` conflicts with --members {other}; remove one of them")))
+        }
+        _ if MEMBER_COUNTS.contains(&count) => Ok(count),
+        _ => Err(FileError::new(at, "a lab has 1, 3 or 5 members; change `names`")),
+    }
 }
 
 /// The number of members that `nodes` and `--members` agree on. `nodes` may be a range.

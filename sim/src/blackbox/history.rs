@@ -83,7 +83,8 @@ pub struct ClientHistory {
 impl From<&History> for ClientHistory {
     /// Leaves out the log, the digests, and everything else that clients do not see.
     fn from(history: &History) -> ClientHistory {
-        let history::RunBounds { drift, ttl_min_s, txn_ops_max, has_quota, .. } = history.bounds;
+        let history::RunBounds { ttl_min_s, txn_ops_max, has_quota, .. } = history.bounds;
+        let drift = 1.0 - history.bounds.shortest_share();
         let formulas = Formulas::of(history);
         let is_visible = |op: &&history::Op| match op.request {
             // No client sees which member raised an alarm, so the history cannot show whether an alarm is cleared.

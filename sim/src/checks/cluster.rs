@@ -313,7 +313,7 @@ impl Checks {
         env.record_note(machines, m, note);
         match note {
             Note::BecameLeader { term } => {
-                env.log(Some(m), Class::Node, || format!("m{m} leads in term {term}"));
+                env.log(Some(m), Class::Node, |names| format!("{m} leads in term {term}", m = names.of(m)));
                 self.observe_leader(env, m, *term);
                 self.observe_completeness(env, m, *term);
                 self.check_votes(env, machines, m, *term);
@@ -359,9 +359,11 @@ impl Checks {
             Note::CompactionHash { revision, compact_revision, hash } => {
                 self.check_compaction_hash(env, m, (*revision, *compact_revision), *hash);
             }
-            Note::Removed => {
-                env.fail("members", "removal-is-committed", format!("m{m} reports that it was removed"))
-            }
+            Note::Removed => env.fail(
+                "members",
+                "removal-is-committed",
+                format!("{m} reports that it was removed", m = env.plan.names.of(m)),
+            ),
             _ => {}
         }
     }
@@ -385,8 +387,10 @@ impl Checks {
         let known = *self.digests.entry(applied).or_insert(digest);
         if known.hash != hash {
             let what = format!(
-                "the state after entry {applied} has the hash {hash:016x} on m{m} in run {run}, and {:016x} in run {}",
-                known.hash, known.run
+                "the state after entry {applied} has the hash {hash:016x} on {m} in run {run}, and {:016x} in run {}",
+                known.hash,
+                known.run,
+                m = env.plan.names.of(m)
             );
             env.fail("state_hash", "same-state-on-members", what);
         }
@@ -427,9 +431,10 @@ impl Checks {
         let log = &self.logs[m];
         if applied > 0 && !(log.is_booted() && log.is_durable(applied)) {
             let what = format!(
-                "m{m} {does} the state at entry {applied}, but its disk has {} entries (boot record flushed: {})",
+                "{m} {does} the state at entry {applied}, but its disk has {} entries (boot record flushed: {})",
                 log.last_durable(),
-                log.is_booted()
+                log.is_booted(),
+                m = env.plan.names.of(m)
             );
             env.fail("durability", "shown-state-on-disk", what);
         }

@@ -187,7 +187,7 @@ impl Checks {
 
         let verdict = process.check(&after).and_then(|()| etcd_move::check(turn, run.etcd_difference));
         if let Err(Violation { check, rule, what, .. }) = verdict {
-            env.fail(check, rule, format!("m{m} {what}"));
+            env.fail(check, rule, format!("{m} {what}", m = env.plan.names.of(m)));
         }
     }
 }

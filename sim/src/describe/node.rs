@@ -76,39 +76,39 @@ pub fn effect(effect: &Effect) -> String {
     }
 }
 
-/// An event that member `m` reports. `None`: the record of a run does not need it.
-pub fn note(m: usize, note: &Note, name: impl Fn(MemberId) -> String) -> Option<String> {
+/// An event that the member with the name `m` reports. `None`: the record of a run does not need it.
+pub fn note(m: &str, note: &Note, name: impl Fn(MemberId) -> String) -> Option<String> {
     let text = match note {
-        Note::Compacted { revision } => format!("m{m} has compacted revision {revision}"),
+        Note::Compacted { revision } => format!("{m} has compacted revision {revision}"),
         Note::AutoCompaction { revision, .. } => {
-            format!("m{m} compacts automatically at revision {revision}")
+            format!("{m} compacts automatically at revision {revision}")
         }
-        Note::CheckpointWritten { index } => format!("m{m} has written a checkpoint of entry {index}"),
-        Note::CheckpointFailed { index } => format!("m{m} fails to write a checkpoint of entry {index}"),
-        Note::LeaseExpired { id } => format!("lease {id:x} expires on m{m}"),
+        Note::CheckpointWritten { index } => format!("{m} has written a checkpoint of entry {index}"),
+        Note::CheckpointFailed { index } => format!("{m} fails to write a checkpoint of entry {index}"),
+        Note::LeaseExpired { id } => format!("lease {id:x} expires on {m}"),
         Note::PeerRefused { from, what } => {
-            format!("m{m} refuses a message of {}: {what}", name(*from))
+            format!("{m} refuses a message of {}: {what}", name(*from))
         }
         Note::SnapshotSending { to, index } => {
-            format!("m{m} sends a snapshot at entry {index} to {}", name(*to))
+            format!("{m} sends a snapshot at entry {index} to {}", name(*to))
         }
         Note::SnapshotReceiving { from, index } => {
-            format!("m{m} receives a snapshot at entry {index} from {}", name(*from))
+            format!("{m} receives a snapshot at entry {index} from {}", name(*from))
         }
-        Note::SnapshotInstalled { index } => format!("m{m} installs the snapshot at entry {index}"),
-        Note::StateVersion { version } => format!("m{m} changes to state version {version}"),
+        Note::SnapshotInstalled { index } => format!("{m} installs the snapshot at entry {index}"),
+        Note::StateVersion { version } => format!("{m} changes to state version {version}"),
         Note::Alarm { member, alarm, is_raised } => {
             let event = if *is_raised { "raised" } else { "disarmed" };
-            format!("m{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
+            format!("{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
         }
         Note::ClusterVersion { versions } => {
-            format!("m{m} changes to cluster version {}", versions.cluster)
+            format!("{m} changes to cluster version {}", versions.cluster)
         }
-        Note::Downgraded { version } => format!("m{m} finds that all members run release {version}"),
+        Note::Downgraded { version } => format!("{m} finds that all members run release {version}"),
         Note::DataDiffers { member, revision, .. } => {
-            format!("m{m} finds different data on {} at revision {revision}", name(*member))
+            format!("{m} finds different data on {} at revision {revision}", name(*member))
         }
-        Note::Removed => format!("m{m} learns that it was removed"),
+        Note::Removed => format!("{m} learns that it was removed"),
         // These are shown by the recorded state, recorded by `observe_note`, or unimportant.
         Note::BecameLeader { .. }
         | Note::LostLeader { .. }

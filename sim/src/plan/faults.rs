@@ -1,6 +1,6 @@
 //! The faults of a plan: crashes, timing of turns, network and partitions.
 
-use holdfast_scenarios::named_enum;
+use holdfast_scenarios::{LinkFault, named_enum};
 
 use super::{MS, Profile, SECOND};
 use crate::disk::DiskFaults;
@@ -112,6 +112,18 @@ pub struct NetworkPlan {
     pub passes_bytes: bool,
     /// Only incidents have them.
     pub slow_links: Vec<SlowLink>,
+    /// Those that steps have begun and not ended yet.
+    pub impairments: Vec<Impairment>,
+}
+
+/// A fault of some links.
+#[derive(Clone, Debug)]
+pub struct Impairment {
+    /// The number of the step that has begun it.
+    pub step: usize,
+    /// Senders and receivers.
+    pub links: Vec<(usize, usize)>,
+    pub fault: LinkFault,
 }
 
 /// A span of time in which the messages between two members take half of a round trip longer.
@@ -130,7 +142,15 @@ impl NetworkPlan {
             (link.ends == [from, to] || link.ends == [to, from])
                 && (link.from_ns..link.from_ns + link.lasts_ns).contains(&at_ns)
         });
-        slow.map(|link| link.round_trip_ns / 2).max().unwrap_or(0)
+        let delays_ns = self.faults_of(from, to).map(|fault| match fault {
+            LinkFault::Delay(adds_ns) => adds_ns,
+            LinkFault::Loss(_) => 0,
+        });
+        slow.map(|link| link.round_trip_ns / 2).max().unwrap_or(0) + delays_ns.sum::<u64>()
+    }
+
+    pub fn faults_of(&self, from: usize, to: usize) -> impl Iterator<Item = LinkFault> {
+        self.impairments.iter().filter(move |it| it.links.contains(&(from, to))).map(|it| it.fault)
     }
 }
 
@@ -321,6 +341,7 @@ impl Draw<'_> {
             false_evidence: 0.0,
             passes_bytes: rng.chance(0.125),
             slow_links: Vec::new(),
+            impairments: Vec::new(),
         };
         if self.profile == Profile::StaleReads {
             network.late = 0.02;

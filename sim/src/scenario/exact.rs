@@ -1,6 +1,7 @@
 //! The parts of a file that only recorded plans have: values that would otherwise be drawn at random.
 
 use holdfast_core::base::MemberId;
+use holdfast_scenarios::CLOCK_RATE_MAX;
 use holdfast_scenarios::STATE_VERSIONS;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{COUNT, FLAG, ID, List, Number, OneOf, PROBABILITY, TIME, TIMES, Within};
@@ -43,6 +44,7 @@ fn world(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.set("restart", TIMES, &mut plan.crashes.restart_ns)?;
     f.set("power", PROBABILITY, &mut plan.crashes.power)?;
     f.set("drift", Within(0.0..0.99), &mut plan.drift)?;
+    f.unless(1.0, "clock_rate_max", Within(1.0..CLOCK_RATE_MAX), &mut plan.clock_rate_max)?;
     f.set("digest_turns", Number(1, (1 << 40) - 1), &mut plan.digest_turns)?;
     f.set("ttl_max", TIME, &mut plan.duration.ttl_ns_max)?;
     f.set("stalls_max", TIME, &mut plan.duration.stalls_ns_max)?;

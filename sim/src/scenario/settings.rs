@@ -15,7 +15,7 @@ use crate::plan::{AuthPlan, MS, MemberPlan, Plan, PlantedFault, Routing, SECOND}
 use crate::workload::Mix;
 
 /// Members that a cluster may have.
-const MEMBERS_MAX: u64 = 9;
+pub const MEMBERS_MAX: u64 = 9;
 
 const SERVER_TOKEN_TTL_NS: u64 = 300 * SECOND;
 

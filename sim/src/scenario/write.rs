@@ -3,7 +3,7 @@
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::COUNT;
 use holdfast_scenarios::table::Read;
-use holdfast_scenarios::{Action, Expect, ExpectedResponse, ScenarioStep};
+use holdfast_scenarios::{Action, Expect, ExpectedResponse, NameList, ScenarioStep};
 
 use super::{Metadata, exact, settings};
 use crate::plan::Plan;
@@ -36,6 +36,7 @@ fn write(plan: &mut Plan, origin: &Origin) -> Read<String> {
     metadata.fields(f)?;
     f.unless(1, "version", COUNT, &mut plan.version)?;
     f.set("nodes", COUNT, &mut plan.members.len())?;
+    f.field("names", NameList, &mut plan.names)?;
     settings::settings(plan, f)?;
     exact::exact(plan, f)?;
     if failed_check != "expect" {

@@ -59,7 +59,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
     let bootstrap = bootstrap(0, plan.members.len());
     let member = plan.member(m);
     Config {
-        name: name(m),
+        name: plan.names.of(m),
         client_urls: vec![format!("http://m{m}:2379")],
         heartbeat_ns: plan.settings.heartbeat_ns,
         lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
@@ -165,7 +165,13 @@ impl World {
         copy_disk(&self.env, &mut self.machines, m);
         match self.checks.logs[m].restart(found) {
             Ok(lost) => self.env.counts.entries_lost += lost,
-            Err(error) => return self.env.fail("recovery", error.rule, format!("m{m}: {error}")),
+            Err(error) => {
+                return self.env.fail(
+                    "recovery",
+                    error.rule,
+                    format!("{m}: {error}", m = self.env.plan.names.of(m)),
+                );
+            }
         }
         let term = found.map_or(0, |found| found.log.hard.term.0);
         if self.checks.is_forced(m) {
@@ -204,7 +210,7 @@ impl World {
             Err(error) => self.env.fail(
                 "recovery",
                 "readable-log-applies",
-                format!("m{m} cannot apply a log that it can read: {error}"),
+                format!("{m} cannot apply a log that it can read: {error}", m = self.env.plan.names.of(m)),
             ),
         }
     }
@@ -261,8 +267,8 @@ impl World {
         node.record_proposals();
         let applied = node.state().applied;
         self.env.trace.fold(applied.0);
-        self.env.log(Some(m), Class::Start, || {
-            format!("m{m} starts process run {run} with the state at entry {applied}")
+        self.env.log(Some(m), Class::Start, |names| {
+            format!("{m} starts process run {run} with the state at entry {applied}", m = names.of(m))
         });
         let clock = ProcessClock::new(
             self.env.clock.now_ns,
@@ -298,18 +304,24 @@ impl World {
 
     /// Handles a refused directory. This is correct only if files were damaged. With a single member it ends the run.
     pub(super) fn refuse(&mut self, m: usize, why: String) {
-        self.env.log(Some(m), Class::Start, || format!("m{m} refuses its data directory: {why}"));
+        self.env.log(Some(m), Class::Start, |names| {
+            format!("{m} refuses its data directory: {why}", m = names.of(m))
+        });
         if self.machines[m].disk.counts.damaged == 0 && !self.machines[m].directory.is_mishandled {
-            let what = format!("m{m} refuses a data directory without damage: {why}");
+            let what =
+                format!("{m} refuses a data directory without damage: {why}", m = self.env.plan.names.of(m));
             return self.env.fail("recovery", "intact-directory-starts", what);
         }
         if self.env.phase == Phase::FinalRestart && !self.machines[m].directory.has_damaged_end {
-            let what = format!("m{m} has not repaired its damage while it ran: {why}");
+            let what =
+                format!("{m} has not repaired its damage while it ran: {why}", m = self.env.plan.names.of(m));
             return self.env.fail("scrub", "damage-repaired-while-running", what);
         }
         if !self.machines.may_refuse(m) {
-            let what =
-                format!("m{m} refuses its data directory because of one damaged checkpoint of two: {why}");
+            let what = format!(
+                "{m} refuses its data directory because of one damaged checkpoint of two: {why}",
+                m = self.env.plan.names.of(m)
+            );
             return self.env.fail("recovery", "second-checkpoint-suffices", what);
         }
         self.env.counts.refused_damage += 1;

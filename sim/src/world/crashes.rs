@@ -92,7 +92,7 @@ impl World {
         self.faults.crashes_left = self.faults.crashes_left.saturating_sub(1);
         self.env.counts.crashes += 1;
         let kind = if power { "loses power" } else { "is killed" };
-        self.env.log(Some(m), Class::Crash, || format!("m{m} {kind} {why}"));
+        self.env.log(Some(m), Class::Crash, |names| format!("{m} {kind} {why}", m = names.of(m)));
         self.env.trace.fold(2 * m as u64 + u64::from(power));
         if self.checks.statuses[m].leads {
             self.env.marks.hit(Mark::LeaderCrashed);
@@ -167,7 +167,8 @@ impl World {
     pub(super) fn switch_off(&mut self, m: usize, why: &str) {
         self.machines[m].is_off = true;
         if let Some(process) = self.machines[m].process.take() {
-            self.env.log(Some(m), Class::Crash, || format!("m{m} is switched off {why}"));
+            self.env
+                .log(Some(m), Class::Crash, |names| format!("{m} is switched off {why}", m = names.of(m)));
             self.close_run(m, process.run);
         }
     }
@@ -207,7 +208,11 @@ impl World {
             return self.checks.on_inconsistent_start(&mut self.env, &self.machines, m);
         }
         if !self.checks.configs.is_removed(self.machines[m].id) || !why.contains("permanently removed") {
-            return self.env.fail("halt", "halt-has-cause", format!("m{m} stopped: {why}"));
+            return self.env.fail(
+                "halt",
+                "halt-has-cause",
+                format!("{m} stopped: {why}", m = self.env.plan.names.of(m)),
+            );
         }
         self.stop_removed_member(m, why);
     }
@@ -215,7 +220,7 @@ impl World {
     /// An operator may restart a removed member, and then see why it does not run.
     fn stop_removed_member(&mut self, m: usize, why: &str) {
         let Some(process) = self.machines[m].process.take() else { return };
-        self.env.log(Some(m), Class::Crash, || format!("m{m} stops: {why}"));
+        self.env.log(Some(m), Class::Crash, |names| format!("{m} stops: {why}", m = names.of(m)));
         self.close_run(m, process.run);
 
         let is_repeated = std::mem::replace(&mut self.machines[m].has_met_removal, true);

@@ -71,12 +71,15 @@ impl World {
     pub(super) fn restore(&mut self, source: usize) -> Result<(), String> {
         if !self.has_whole_backup(source) {
             return Err(format!(
-                "m{source} has not applied all committed entries, so its backup lacks some; see `restore_apart`"
+                "{source} has not applied all committed entries, so its backup lacks some; see `restore_apart`",
+                source = self.env.plan.names.of(source)
             ));
         }
         self.env.record_action(None, Action::Restore(MemberRef::Number(source)));
         self.env.marks.hit(Mark::Restored);
-        self.env.log(None, Class::Disk, || format!("all members are restored from a backup of m{source}"));
+        self.env.log(None, Class::Disk, |names| {
+            format!("all members are restored from a backup of {source}", source = names.of(source))
+        });
         let as_new =
             |member: Member| Member { id: member.id, peer_urls: member.peer_urls, ..Member::default() };
         let members: Vec<Member> =
@@ -108,7 +111,8 @@ impl World {
     pub(super) fn force_new_cluster(&mut self, survivor: usize) -> Result<(), String> {
         if !self.has_whole_log(survivor) {
             return Err(format!(
-                "m{survivor} cannot continue alone with all committed entries; the step `force` allows a loss"
+                "{survivor} cannot continue alone with all committed entries; the step `force` allows a loss",
+                survivor = self.env.plan.names.of(survivor)
             ));
         }
         self.env.record_action(None, Action::ForceNewCluster(MemberRef::Number(survivor)));

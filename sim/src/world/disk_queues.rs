@@ -120,8 +120,9 @@ impl World {
     }
 
     fn on_failed(&mut self, m: usize, kind: DiskQueueKind, done: Done, error: DiskError) {
-        self.env
-            .log(Some(m), Class::Disk, || format!("a disk operation of m{m} fails: {}", in_words(&error)));
+        self.env.log(Some(m), Class::Disk, |names| {
+            format!("a disk operation of {m} fails: {}", in_words(&error), m = names.of(m))
+        });
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
         match done {

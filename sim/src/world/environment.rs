@@ -153,6 +153,7 @@ fn bounds_of(plan: &Plan) -> RunBounds {
     let is_undisturbed = plan.properties().is_undisturbed;
     RunBounds {
         drift: plan.drift,
+        clock_rate_max: plan.clock_rate_max,
         ttl_min_s: TTL_MIN_S,
         txn_ops_max: 128,
         // If the leader was down when the faults stopped, another one may follow, on which all leases begin again.

@@ -203,8 +203,9 @@ impl World {
                 self.end_fork_request(waiter.0 as u32, RequestOutcome::Responded(result));
             }
             Effect::Note(Note::BecameLeader { term }) => {
-                self.env
-                    .log(Some(m), Class::Fork, || format!("m{m} leads a cluster of its own, in term {term}"));
+                self.env.log(Some(m), Class::Fork, |names| {
+                    format!("{m} leads a cluster of its own, in term {term}", m = names.of(m))
+                });
             }
             Effect::Note(Note::Published { .. }) => {
                 self.forked(m).machine.is_forced = false;
@@ -213,7 +214,9 @@ impl World {
                 start.into_iter().for_each(|start| start.served = start.served.or(served));
             }
             Effect::Note(Note::LeaseExpired { id }) => {
-                self.env.log(Some(m), Class::Fork, || format!("lease {id:x} expires in the cluster of m{m}"));
+                self.env.log(Some(m), Class::Fork, |names| {
+                    format!("lease {id:x} expires in the cluster of {m}", m = names.of(m))
+                });
             }
             Effect::Halt { why } => {
                 self.record_stop(m, "stops", &why);
@@ -281,15 +284,15 @@ impl World {
     }
 
     pub(super) fn record_stop(&mut self, m: usize, verb: &str, why: &str) {
-        let text = format!("m{m} {verb}: \"{why}\"");
-        self.env.log(Some(m), Class::Fork, || text.clone());
+        let text = format!("{m} {verb}: \"{why}\"", m = self.env.plan.names.of(m));
+        self.env.log(Some(m), Class::Fork, |_| text.clone());
         self.forks.record.stops.push(Stop { at_ns: self.env.clock.now_ns, text });
     }
 
     pub(super) fn crash_forked(&mut self, m: usize, power: bool, down: Down) {
         let how = if power { "loses power" } else { "is killed" };
         if self.node(m).is_some() {
-            self.env.log(Some(m), Class::Fork, || format!("m{m} {how}"));
+            self.env.log(Some(m), Class::Fork, |names| format!("{m} {how}", m = names.of(m)));
         }
         self.end_forked_process(m);
         if power {

@@ -122,8 +122,8 @@ impl World {
         );
         let has_leases = database.leases.iter(None).next().is_some();
         self.env.marks.hit_if(Mark::UsersAndLeasesConverted, database.auth.is_enabled() && has_leases);
-        self.env.log(Some(m), Class::Disk, || {
-            format!("m{m} converts the database of etcd at entry {}", database.applied)
+        self.env.log(Some(m), Class::Disk, |names| {
+            format!("{m} converts the database of etcd at entry {}", database.applied, m = names.of(m))
         });
         self.write_directory(m, identity, &converted(&database), hard, tail);
         self.checks.logs[m].on_copied();

@@ -2,20 +2,22 @@
 //!
 //! What a holder does follows from the step that starts it, so a recorded plan has that step instead of its requests.
 
+mod connections;
 mod session;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use holdfast_core::base::LeaseId;
 use holdfast_core::{Request, Response};
-use holdfast_scenarios::{Action, Holder, HolderFault, RequestOutcome, is_unknown};
+use holdfast_scenarios::{Action, Holder, HolderFault, HolderLink, LinkFault, RequestOutcome, is_unknown};
 
 use super::World;
 use super::environment::Phase;
 use super::event::Event;
 use super::forks::history_op;
 use crate::plan::{MS, SECOND};
+use connections::{ConnectionFault, Connections, Direction, Presence};
 pub use session::Ending;
 use session::{Purpose, Session, Stage};
 
@@ -24,14 +26,18 @@ const TURN_NS: u64 = 10 * MS;
 const TIMEOUT_NS: u64 = 10 * SECOND;
 
 /// The lease of the first holder. Steps usually choose small ids.
-const FIRST_LEASE: i64 = 0xa001;
+pub const FIRST_LEASE: i64 = 0xa001;
+/// Each restart of a holder adds this to the id of its lease, so the ids of the others do not depend on it.
+const LEASES_PER_RESTART: i64 = 0x10_0000;
 
-/// What a holder has done and believed, in true time.
+/// What one process of a holder has done and believed, in true time.
 #[derive(Clone, Debug)]
 pub struct HolderRecord {
     pub holder: Holder,
     pub lease: LeaseId,
     pub key: Bytes,
+    /// The number of earlier processes of the same holder.
+    pub restart_count: u32,
     pub started_ns: u64,
     pub acquired_ns: Option<u64>,
     pub ended: Option<(u64, Ending)>,
@@ -45,17 +51,20 @@ pub struct HolderRecord {
 
 pub(super) struct HolderProcess {
     pub record: HolderRecord,
-    pub is_isolated: bool,
+    /// The earlier processes of this holder.
+    pub earlier: Vec<HolderRecord>,
     pub paused_until_ns: u64,
     suspended_until_ns: u64,
+    restarts_at_ns: Option<u64>,
     clock_ns: u64,
     clock_rate: f64,
     wants_to_unlock: bool,
     session: Session,
-    /// It uses the first one.
-    endpoints: Vec<usize>,
+    connections: Connections,
     open: BTreeMap<u32, Sent>,
-    results: Vec<(Sent, RequestOutcome)>,
+    /// What is on its way to and from each member, in order, with the time at which it has passed the link.
+    requests: BTreeMap<usize, VecDeque<(u64, Sent, Request)>>,
+    results: BTreeMap<usize, VecDeque<(u64, Sent, RequestOutcome)>>,
 }
 
 #[derive(Clone, Copy)]
@@ -65,8 +74,65 @@ struct Sent {
     at_ns: u64,
 }
 
+impl HolderRecord {
+    fn new(session: &Session, restart_count: u32, started_ns: u64) -> HolderRecord {
+        HolderRecord {
+            holder: session.holder.clone(),
+            lease: session.lease,
+            key: session.key(),
+            restart_count,
+            started_ns,
+            acquired_ns: None,
+            ended: None,
+            ops: Vec::new(),
+            renewals_ns: Vec::new(),
+            refused_ns: Vec::new(),
+        }
+    }
+}
+
+/// The records of all processes. Those after a restart come last, so the others have the same place without it.
+pub(super) fn records(holders: Vec<HolderProcess>) -> Vec<HolderRecord> {
+    let mut records: Vec<HolderRecord> =
+        holders.into_iter().flat_map(|process| process.earlier.into_iter().chain([process.record])).collect();
+    records.sort_by_key(|record| record.restart_count);
+    records
+}
+
 impl HolderProcess {
-    pub fn strike(&mut self, now_ns: u64, fault: HolderFault) {
+    fn new(session: Session, connections: Connections, restart_count: u32, now_ns: u64) -> HolderProcess {
+        HolderProcess {
+            record: HolderRecord::new(&session, restart_count, now_ns),
+            earlier: Vec::new(),
+            paused_until_ns: 0,
+            suspended_until_ns: 0,
+            restarts_at_ns: None,
+            clock_ns: 0,
+            clock_rate: 1.0,
+            wants_to_unlock: false,
+            session,
+            connections,
+            open: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            results: BTreeMap::new(),
+        }
+    }
+
+    /// The next process knows nothing of the earlier lease. Its machine has the same clock and the same network.
+    fn restart(&mut self, now_ns: u64) {
+        let lease = LeaseId(self.record.lease.0 + LEASES_PER_RESTART);
+        let session = Session::new(self.record.holder.clone(), lease, self.session.renewal_shift);
+        let next =
+            HolderProcess::new(session, self.connections.reopened(), self.record.restart_count + 1, now_ns);
+
+        let ended = std::mem::replace(self, next);
+        self.clock_rate = ended.clock_rate;
+        self.earlier = ended.earlier;
+        self.earlier.push(ended.record);
+    }
+
+    /// `step`: the number of the step that does it.
+    pub fn strike(&mut self, now_ns: u64, step: usize, fault: HolderFault) {
         match fault {
             HolderFault::Pause { lasts_ns } => {
                 self.paused_until_ns = self.paused_until_ns.max(now_ns + lasts_ns)
@@ -75,29 +141,71 @@ impl HolderProcess {
                 self.suspended_until_ns = self.suspended_until_ns.max(now_ns + lasts_ns);
             }
             HolderFault::Clock { rate } => self.clock_rate = rate,
-            HolderFault::Isolate => self.is_isolated = true,
-            HolderFault::Kill => {
+            HolderFault::Isolate => self.connections.faults.push(ConnectionFault {
+                step,
+                members: None,
+                strikes_requests: true,
+                strikes_responses: true,
+                fault: LinkFault::CUT,
+            }),
+            HolderFault::Kill { down_ns } => {
                 self.session.end(Ending::Killed);
                 self.record_stage(now_ns);
+                self.restarts_at_ns = down_ns.map(|down_ns| now_ns + down_ns);
             }
+            HolderFault::Start => self.restarts_at_ns = self.record.ended.map(|_| now_ns),
         }
     }
 
-    /// Keeps the outcome for its next turn, if the request is its own.
-    pub fn on_outcome(&mut self, request: u32, outcome: &RequestOutcome) {
-        if let Some(sent) = self.open.remove(&request) {
-            self.results
-                .push((sent, if self.is_isolated { RequestOutcome::NoConnection } else { outcome.clone() }));
+    pub fn impair(&mut self, step: usize, link: HolderLink<'_>) {
+        let HolderLink { members, strikes_requests, strikes_responses, fault, .. } = link;
+        let members = Some(members.numbers());
+        self.connections.faults.push(ConnectionFault {
+            step,
+            members,
+            strikes_requests,
+            strikes_responses,
+            fault,
+        });
+    }
+
+    /// Ends the fault that a step has begun on its links, or all of them.
+    pub fn heal(&mut self, step: Option<usize>) {
+        self.connections.faults.retain(|fault| step.is_some_and(|step| step != fault.step));
+    }
+
+    /// Keeps the outcome until it has passed the link, if the request is its own.
+    pub fn on_outcome(&mut self, now_ns: u64, request: u32, outcome: &RequestOutcome) {
+        let Some(sent) = self.open.remove(&request) else { return };
+        let is_timeout =
+            !matches!(outcome, RequestOutcome::Responded(_)) && now_ns >= sent.at_ns + TIMEOUT_NS;
+
+        match self.connections.passage_ns(sent.member, Direction::Response).filter(|_| !is_timeout) {
+            Some(passage_ns) => self.add_result(now_ns + passage_ns, sent, outcome.clone()),
+            None => self.on_silence(now_ns, sent),
         }
     }
 
-    /// Returns the requests that it sends.
-    fn take_turn(&mut self, now_ns: u64) -> Vec<(Purpose, Request)> {
+    fn add_result(&mut self, at_ns: u64, sent: Sent, outcome: RequestOutcome) {
+        self.results.entry(sent.member).or_default().push_back((at_ns, sent, outcome));
+    }
+
+    /// A request will never have a response. The stream of renewals does not notice that.
+    fn on_silence(&mut self, now_ns: u64, sent: Sent) {
+        if sent.purpose != Purpose::Renewal {
+            self.add_result(now_ns, sent, RequestOutcome::NoConnection);
+        }
+    }
+
+    fn take_turn(&mut self, now_ns: u64, presence: &dyn Fn(usize) -> Presence) {
+        if self.restarts_at_ns.is_some_and(|at_ns| at_ns <= now_ns) {
+            self.restart(now_ns);
+        }
         if now_ns >= self.suspended_until_ns {
             self.clock_ns += (TURN_NS as f64 * self.clock_rate) as u64;
         }
         if now_ns < self.paused_until_ns.max(self.suspended_until_ns) {
-            return Vec::new();
+            return;
         }
 
         let requests = if self.wants_to_unlock && self.record.ended.is_none() {
@@ -107,21 +215,57 @@ impl HolderProcess {
             self.session.due_requests(self.clock_ns)
         };
 
-        for (sent, outcome) in std::mem::take(&mut self.results) {
-            self.take_result(sent, &outcome);
+        for (_, sent, outcome) in take_due(&mut self.results, now_ns) {
+            self.take_result(now_ns, sent, &outcome);
         }
+        self.connections.watch_stream(now_ns, self.record.holder.pings, presence);
         self.record_stage(now_ns);
-        requests
+
+        for (purpose, request) in requests {
+            self.send(now_ns, purpose, request, presence);
+        }
     }
 
-    fn take_result(&mut self, sent: Sent, outcome: &RequestOutcome) {
+    fn send(
+        &mut self,
+        now_ns: u64,
+        purpose: Purpose,
+        request: Request,
+        presence: &dyn Fn(usize) -> Presence,
+    ) {
+        let member = if purpose == Purpose::Renewal {
+            self.record.renewals_ns.push(now_ns);
+            self.connections.renewal_member(now_ns, presence)
+        } else {
+            Some(self.connections.call_member())
+        };
+        let Some(member) = member else { return };
+
+        let sent = Sent { purpose, member, at_ns: now_ns };
+        match self.connections.passage_ns(member, Direction::Request) {
+            Some(passage_ns) => {
+                self.requests.entry(member).or_default().push_back((now_ns + passage_ns, sent, request))
+            }
+            None => self.on_silence(now_ns, sent),
+        }
+    }
+
+    fn take_result(&mut self, now_ns: u64, sent: Sent, outcome: &RequestOutcome) {
         let result = if let RequestOutcome::Responded(result) = outcome { Some(result) } else { None };
         self.session.on_result(self.clock_ns, sent.purpose, result);
-
-        let has_failed = result.is_none_or(|result| result.as_ref().is_err_and(|status| is_unknown(*status)));
-        if has_failed && self.endpoints[0] == sent.member {
-            self.endpoints.rotate_left(1);
+        if result.is_some() {
+            self.connections.on_response(now_ns, sent.member);
         }
+
+        if sent.purpose == Purpose::Renewal {
+            // Any error ends the stream.
+            if !matches!(result, Some(Ok(_))) && self.connections.stream == Some(sent.member) {
+                self.connections.end_stream();
+            }
+        } else if result.is_none_or(|result| result.as_ref().is_err_and(|status| is_unknown(*status))) {
+            self.connections.on_failed_call(sent.member);
+        }
+
         if sent.purpose == Purpose::Write && matches!(result, Some(Ok(Response::Txn(txn))) if !txn.succeeded)
         {
             self.record.refused_ns.push(sent.at_ns);
@@ -138,7 +282,24 @@ impl HolderProcess {
     }
 }
 
+/// Takes the messages that have passed their links. None overtakes another on the same connection.
+fn take_due<T>(queues: &mut BTreeMap<usize, VecDeque<(u64, Sent, T)>>, now_ns: u64) -> Vec<(u64, Sent, T)> {
+    let mut due = Vec::new();
+    for queue in queues.values_mut() {
+        let count = queue.iter().take_while(|(at_ns, ..)| *at_ns <= now_ns).count();
+        due.extend(queue.drain(..count));
+    }
+    due
+}
+
 impl World {
+    /// Shortens the first pause between the renewals of each holder by this share. A real fault can begin at any time
+    /// between two renewals.
+    pub fn with_renewal_shift(mut self, share: f64) -> World {
+        self.renewal_shift = share;
+        self
+    }
+
     pub(super) fn holder_named(&self, name: &str) -> Option<usize> {
         self.holders.iter().position(|process| process.record.holder.name == name)
     }
@@ -151,36 +312,15 @@ impl World {
 
         let number = self.holders.len() as u32;
         let lease = LeaseId(FIRST_LEASE + i64::from(number));
-        let session = Session::new(holder.clone(), lease);
+        let session = Session::new(holder.clone(), lease, self.renewal_shift);
 
         // With the default seed, 1, it begins with its first member.
         let mut endpoints = holder.to.numbers();
         let first = self.env.plan.seed.wrapping_sub(1) % endpoints.len() as u64;
         endpoints.rotate_left(first as usize);
 
-        self.holders.push(HolderProcess {
-            endpoints,
-            record: HolderRecord {
-                holder,
-                lease,
-                key: session.key(),
-                started_ns: self.env.clock.now_ns,
-                acquired_ns: None,
-                ended: None,
-                ops: Vec::new(),
-                renewals_ns: Vec::new(),
-                refused_ns: Vec::new(),
-            },
-            is_isolated: false,
-            paused_until_ns: 0,
-            suspended_until_ns: 0,
-            clock_ns: 0,
-            clock_rate: 1.0,
-            wants_to_unlock: false,
-            session,
-            open: BTreeMap::new(),
-            results: Vec::new(),
-        });
+        let connections = Connections::new(endpoints, self.env.random.rng_for("holder", number.into(), 0));
+        self.holders.push(HolderProcess::new(session, connections, 0, self.env.clock.now_ns));
         self.env.clock.schedule_after(1, Event::HolderTurn { number });
         Ok(())
     }
@@ -199,31 +339,35 @@ impl World {
         }
         self.env.clock.schedule_after(TURN_NS, Event::HolderTurn { number });
 
-        for (purpose, request) in self.holders[number as usize].take_turn(self.env.clock.now_ns) {
-            self.send_for_holder(number as usize, purpose, request);
+        let now_ns = self.env.clock.now_ns;
+        let presences: Vec<Presence> = (0..self.machines.len()).map(|m| self.presence(m)).collect();
+        let process = &mut self.holders[number as usize];
+        process.take_turn(now_ns, &|m| presences[m]);
+
+        for (_, sent, request) in take_due(&mut process.requests, now_ns) {
+            self.send_for_holder(number as usize, sent, request);
         }
     }
 
-    fn send_for_holder(&mut self, number: usize, purpose: Purpose, request: Request) {
-        let process = &self.holders[number];
-        let sent = Sent { purpose, member: process.endpoints[0], at_ns: self.env.clock.now_ns };
+    fn presence(&self, m: usize) -> Presence {
+        match self.node(m) {
+            None => Presence::Down,
+            Some(_) if self.is_awake(m) && self.machines[m].reaches_clients() => Presence::Responsive,
+            Some(_) => Presence::Silent,
+        }
+    }
+
+    fn send_for_holder(&mut self, number: usize, sent: Sent, request: Request) {
         let credentials = self.clients.own_credentials();
-        let request = if process.is_isolated {
-            None
-        } else {
-            self.send_alone(sent.member, (request, credentials), TIMEOUT_NS)
-        };
+        let request = self.send_alone(sent.member, (request, credentials), TIMEOUT_NS);
 
         let process = &mut self.holders[number];
-        if purpose == Purpose::Renewal {
-            process.record.renewals_ns.push(sent.at_ns);
-        }
         match request {
             Some(request) => {
                 process.open.insert(request, sent);
                 process.record.ops.extend(history_op(request));
             }
-            None => process.results.push((sent, RequestOutcome::NoConnection)),
+            None => process.add_result(self.env.clock.now_ns, sent, RequestOutcome::NoConnection),
         }
     }
 }

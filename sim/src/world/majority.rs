@@ -67,7 +67,7 @@ impl World {
         };
         let cut_links: Vec<_> = links.filter(is_cut).collect();
         cut_links.iter().for_each(|(from, to)| self.network.cut(*from, *to, true));
-        self.env.log(None, Class::Phase, || {
+        self.env.log(None, Class::Phase, |_| {
             format!("only the members {members:?} heal, and the links {cut_links:?} are cut")
         });
 

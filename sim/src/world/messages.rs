@@ -17,7 +17,11 @@ use crate::record::DeliveryResult;
 impl World {
     pub fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
         let Some(number) = self.machines.number_of(to).filter(|number| *number != m) else {
-            let what = format!("m{m} sends to {to:x}: {}", describe::peer_message(&message));
+            let what = format!(
+                "{m} sends to {to:x}: {}",
+                describe::peer_message(&message),
+                m = self.env.plan.names.of(m)
+            );
             return self.env.fail("send", "receiver-is-member", what);
         };
         self.checks.observe_send(&mut self.env, &self.machines, m, &message);

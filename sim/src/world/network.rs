@@ -8,7 +8,7 @@ mod filter;
 use std::collections::BTreeMap;
 
 use holdfast_core::peer::PeerMessage;
-use holdfast_scenarios::FilterAction;
+use holdfast_scenarios::{FilterAction, LinkFault};
 
 use super::environment::Environment;
 use super::event::Event;
@@ -146,11 +146,12 @@ impl Network {
     }
 
     /// When a message that is sent now arrives.
-    fn arrival(&mut self, from: usize, to: usize, now_ns: u64, is_bulk: bool) -> u64 {
+    fn arrival(&mut self, env: &Environment, from: usize, to: usize, is_bulk: bool) -> u64 {
+        let now_ns = env.clock.now_ns;
         let link = &mut self.links[from * self.size + to];
         let tail_ns = -(1.0 - link.delay_rng.unit()).ln() * self.plan.tail * link.base_ns as f64;
         let mut at_ns = now_ns.max(link.clogged_until_ns) + link.base_ns + tail_ns as u64;
-        at_ns += self.plan.slowness_ns(from, to, now_ns);
+        at_ns += env.plan.network.slowness_ns(from, to, now_ns);
         let last_ns = if is_bulk { &mut link.last_bulk_ns } else { &mut link.last_ns };
         if self.plan.keeps_order {
             at_ns = at_ns.max(*last_ns);
@@ -202,7 +203,9 @@ impl Network {
         let late = if message.is_bulk() { plan.late.max(plan.late_chunks) } else { plan.late };
         let link = &mut links[from * *size + to];
         let is_cut = link.cuts > 0;
-        if is_cut || link.fault_rng.chance(plan.loss) {
+        let loses = |fault| matches!(fault, LinkFault::Loss(share) if link.fault_rng.chance(share));
+        let is_impaired = env.plan.network.faults_of(from, to).any(loses);
+        if is_cut || is_impaired || link.fault_rng.chance(plan.loss) {
             env.record_unsent(
                 (from, to),
                 &message,
@@ -244,7 +247,7 @@ impl Network {
         let FilteredMessage { from, to, from_run, message } = sent;
         let to_run = machines[to].run_number();
         let at_ns = match late_ns {
-            0 => self.arrival(from, to, now_ns, message.is_bulk()),
+            0 => self.arrival(env, from, to, message.is_bulk()),
             late_ns => now_ns + late_ns,
         };
         let recorded = env.record_sent((from, to), &message, late_ns > 0);

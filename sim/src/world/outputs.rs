@@ -38,7 +38,7 @@ impl World {
                 }
                 FurtherOutput::StoreLedger(ref contents) => self.store_ledger(m, contents.clone()),
                 FurtherOutput::Doubting(ref why) => {
-                    self.env.log(Some(m), Class::Node, || format!("m{m}: {why}"))
+                    self.env.log(Some(m), Class::Node, |names| format!("{m}: {why}", m = names.of(m)))
                 }
                 FurtherOutput::DoubtEnded { is_proved: true, .. } => self.env.marks.hit(Mark::DoubtResolved),
                 FurtherOutput::DoubtEnded { .. } if self.checks.leader().is_none() => {

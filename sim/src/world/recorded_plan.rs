@@ -13,7 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::request::{AuthResponse, Credentials, Response, Secret};
-use holdfast_scenarios::{Action, MemberRef, Occurrence, ScenarioStep, StepRequest, StepUser, When};
+use holdfast_scenarios::{
+    Action, MemberRef, Occurrence, RequestOutcome, ScenarioStep, StepRequest, StepUser, When,
+};
 
 use super::RunOutput;
 use crate::history::{History, Moment};
@@ -54,6 +56,8 @@ pub struct PerformedActions {
     pub step_downs_ns: BTreeMap<u64, u64>,
     /// The step that has ended the run.
     pub failed_step: Option<usize>,
+    /// The result that this step did not expect.
+    pub failed_outcome: Option<RequestOutcome>,
     /// The members that were added during the run, with their machines.
     pub known_members: Vec<MemberMachine>,
 }

@@ -147,6 +147,7 @@ impl World {
         self.faults.heal_cuts(&mut self.env, &mut self.machines, &mut self.network);
         self.network.heal();
         self.network.end_filters();
+        self.env.plan.network.impairments.clear();
         self.machines.restart_machines(&mut self.env);
         self.settle_members();
         self.upgrade_all_members();
@@ -168,7 +169,7 @@ impl World {
     pub(super) fn heal_all(&mut self) {
         self.clients.read_all_streams(&mut self.env);
         self.env.history.recovery_since = self.env.moment();
-        self.env.log(None, Class::Phase, || "recovery".to_owned());
+        self.env.log(None, Class::Phase, |_| "recovery".to_owned());
 
         let due_ns = self.leader_due_ns();
         if due_ns < self.recovery_ns() {
@@ -239,7 +240,7 @@ impl World {
         }
         self.env.phase = Phase::FinalReads;
         self.clients.resume_streams(&mut self.env);
-        self.env.log(None, Class::Phase, || "final reads".to_owned());
+        self.env.log(None, Class::Phase, |_| "final reads".to_owned());
         self.env.clock.schedule_at(self.env.clock.now_ns, Event::FinalRequest);
         let healthy: Vec<usize> = self.checks.healthy(&self.machines).collect();
         for m in healthy {
@@ -315,7 +316,11 @@ impl World {
         self.checks.check_converged(&mut self.env, &self.machines);
         self.checks.check_log_matching(&mut self.env, &self.machines);
         if let Some((m, request)) = self.clients.final_requests_left.front() {
-            let what = format!("{request:?} was not sent to m{m} yet, members {:?}", self.checks.statuses);
+            let what = format!(
+                "{request:?} was not sent to {m} yet, members {:?}",
+                self.checks.statuses,
+                m = self.env.plan.names.of(*m)
+            );
             return self.env.fail("no_progress", "final-requests-sent", what);
         }
         self.checks.check_final_responses(&mut self.env, &self.machines);

@@ -42,8 +42,11 @@ impl World {
     pub(super) fn change_release(&mut self, m: usize, state_version: u32) {
         let member = MemberRef::Number(m);
         self.env.record_action(None, Action::ChangeRelease { member, state_version });
-        self.env.log(Some(m), Class::Crash, || {
-            format!("m{m} restarts with a program that supports state version {state_version}")
+        self.env.log(Some(m), Class::Crash, |names| {
+            format!(
+                "{m} restarts with a program that supports state version {state_version}",
+                m = names.of(m)
+            )
         });
         self.env.plan.member_mut(m).state_version = state_version;
         self.env.plan.member_mut(m).runs_etcd = false;
@@ -67,11 +70,16 @@ impl World {
         let next = self.checks.logs[m].at(applied + 1);
         let is_next = next.is_some_and(|record| Command::state_version_of(&record.data) > Some(known));
         if self.checks.versions.state_version <= known && !is_next {
-            let what = format!("m{m} supports state version {known}, and there is no later one: {why}");
+            let what = format!(
+                "{m} supports state version {known}, and there is no later one: {why}",
+                m = self.env.plan.names.of(m)
+            );
             return self.env.fail("version", "stop-for-state-version", what);
         }
         self.env.marks.hit(Mark::EarlierReleaseRefused);
-        self.env.log(Some(m), Class::Start, || format!("m{m} stops at a state version later than {known}"));
+        self.env.log(Some(m), Class::Start, |names| {
+            format!("{m} stops at a state version later than {known}", m = names.of(m))
+        });
         self.env.plan.member_mut(m).state_version = STATE_VERSION;
         self.upgrade_program(m);
     }
@@ -89,9 +97,13 @@ impl World {
     pub fn on_older_release(&mut self, m: usize, why: &str) {
         let process = self.machines[m].process.as_ref().expect("it is running");
         if process.release >= process.node.state().versions.cluster {
-            return self.env.fail("downgrade", "stop-for-downgrade", format!("m{m} stopped: {why}"));
+            return self.env.fail(
+                "downgrade",
+                "stop-for-downgrade",
+                format!("{m} stopped: {why}", m = self.env.plan.names.of(m)),
+            );
         }
-        self.env.log(Some(m), Class::Start, || format!("m{m} stops: {why}"));
+        self.env.log(Some(m), Class::Start, |names| format!("{m} stops: {why}", m = names.of(m)));
         self.end_run(m, false, "because its release is too old");
     }
 

@@ -3,13 +3,14 @@
 //! Conditions are checked after every event, so a step is performed at the very moment at which its condition becomes
 //! true.
 
+mod links;
 mod requests;
 
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::request::{AuthResponse, CompactRequest, Credentials, Request, Response, Secret};
 use holdfast_scenarios::{
-    Action, Cluster, Down, FilterAction, HolderFault, MemberGroup, MemberRef, MessageFilter, Occurrence,
-    RequestOutcome, ScenarioStep, StepRequest, StepUser,
+    Action, Cluster, Down, FilterAction, HolderFault, MemberGroup, MemberNames, MemberRef, MessageFilter,
+    Occurrence, RequestOutcome, ScenarioStep, StepRequest, StepUser,
 };
 
 use super::World;
@@ -32,8 +33,8 @@ pub enum Named {
     Member(usize),
     Cut(u32),
     Firewall,
-    /// The isolation of this holder.
-    HolderCut(usize),
+    /// The fault of links that the step with this number has begun.
+    Impairment(usize),
     /// The number of a message filter.
     Filter(usize),
     /// A request: its number. `None`: the client could not connect.
@@ -65,6 +66,10 @@ impl Cluster for World {
 
     fn named(&self, name: &str) -> Option<usize> {
         if let Some(Named::Member(m)) = self.script.names.get(name) { Some(*m) } else { None }
+    }
+
+    fn is_holder(&self, name: &str) -> bool {
+        self.holder_named(name).is_some()
     }
 
     fn has_caught_up(&self, m: usize) -> bool {
@@ -136,14 +141,24 @@ impl Stage for World {
         }
     }
 
+    fn member_names(&self) -> MemberNames {
+        self.env.plan.names.clone()
+    }
+
     fn member_states(&self) -> String {
         let states =
             self.machines.iter().zip(&self.checks.statuses).enumerate().map(|(m, (machine, status))| {
                 let role = if status.leads { "leads" } else { "does not lead" };
                 match machine.process {
-                    Some(_) => format!("m{m} {role} and has applied entry {}", status.applied),
-                    None if self.is_forked(m) => format!("m{m} has left the cluster"),
-                    None => format!("m{m} is down"),
+                    Some(_) => format!(
+                        "{m} {role} and has applied entry {}",
+                        status.applied,
+                        m = self.env.plan.names.of(m)
+                    ),
+                    None if self.is_forked(m) => {
+                        format!("{m} has left the cluster", m = self.env.plan.names.of(m))
+                    }
+                    None => format!("{m} is down", m = self.env.plan.names.of(m)),
                 }
             });
         states.collect::<Vec<_>>().join(", ")
@@ -154,22 +169,18 @@ impl Stage for World {
     }
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {
-        self.env.log(None, Class::Step, || {
-            format!("step of line {}: {}", step.line, describe::action(&step.action))
+        self.env.log(None, Class::Step, |names| {
+            format!("step of line {}: {}", step.line, describe::action(names, &step.action))
         });
         let of_holder =
             step.action.as_holder_fault().and_then(|(name, fault)| Some((self.holder_named(name)?, fault)));
         let (action, named) = match of_holder {
             Some((holder, fault)) => {
-                // `heal` takes the name of the holder, unless the step has one.
-                let name =
-                    step.name.clone().unwrap_or_else(|| self.holders[holder].record.holder.name.clone());
-                if fault == HolderFault::Isolate {
-                    self.script.names.insert(name, Named::HolderCut(holder));
-                }
-                self.env.record_action(step.name.clone(), step.action.clone());
-                self.holders[holder].strike(self.env.clock.now_ns, fault);
-                (step.action.clone(), None)
+                let is_isolation = fault == HolderFault::Isolate;
+                self.env
+                    .record_action(is_isolation.then(|| links::recorded_name(number)), step.action.clone());
+                self.holders[holder].strike(self.env.clock.now_ns, number, fault);
+                (step.action.clone(), is_isolation.then_some(Named::Impairment(number)))
             }
             None => {
                 let action = step.action.resolved(self)?;
@@ -210,7 +221,7 @@ impl World {
                 | Action::RestoreApart { .. }
                 | Action::Holder(_)
         ) || matches!(action, Action::Call { call, .. } if !matches!(call.request, Request::Auth(_)));
-        if is_possible || self.forks.members.is_empty() {
+        if is_possible || action.holder_link().is_some() || self.forks.members.is_empty() {
             return Ok(());
         }
 
@@ -218,7 +229,8 @@ impl World {
         let is_concerned = |m: &&usize| is_of_all || action.members().contains(&MemberRef::Number(**m));
         match self.forks.members.keys().find(is_concerned) {
             Some(m) => Err(format!(
-                "m{m} has left the cluster; it only takes requests, partitions, crashes, pauses and wrong clocks"
+                "{m} has left the cluster; it only takes requests, partitions, crashes, pauses and wrong clocks",
+                m = self.env.plan.names.of(*m)
             )),
             None => Ok(()),
         }
@@ -248,6 +260,7 @@ impl World {
                 Vec::new(),
                 members.numbers(),
             ))),
+            Action::Cut { .. } | Action::Impair { .. } => Some(self.impair(number, action)),
             // Members have no connections here: messages pass if one of two members can connect to the other.
             Action::Firewall { .. } => Some(Named::Firewall),
             Action::Filter { action, filter } => Some(self.add_filter(action, filter)),
@@ -348,11 +361,7 @@ impl World {
                 self.machines.set_wall_clock(&mut self.env, member.number(), ahead_s)
             }
             Action::Stream { name, op } => self.send_on_stream(&name, op)?,
-            Action::Cut { .. } | Action::Advance(_) => {
-                unreachable!(
-                    "a resolved partition has links, and a script waits instead of advancing the time"
-                )
-            }
+            Action::Advance(_) => unreachable!("a script waits instead of advancing the time"),
             other => self.disturb_disk(other)?,
         }
         Ok(())
@@ -469,7 +478,8 @@ impl World {
                 self.network.end_filters();
                 self.machines.iter_mut().for_each(Machine::free_disk);
                 self.faults.replies_to_lose = 0;
-                self.holders.iter_mut().for_each(|holder| holder.is_isolated = false);
+                self.env.plan.network.impairments.clear();
+                self.holders.iter_mut().for_each(|holder| holder.heal(None));
                 if self.env.plan.is_like_lab() {
                     self.end_pauses_and_slow_disks();
                 }
@@ -479,16 +489,18 @@ impl World {
                 self.faults.end_cut(&mut self.env, &mut self.machines, &mut self.network, &self.checks, *cut)
             }
             Some((_, Some(Named::Firewall))) => {}
-            Some((name, Some(Named::HolderCut(holder)))) => {
-                self.holders[*holder].is_isolated = false;
-                self.env.record_action(None, Action::Heal(Some(name.to_owned())));
-            }
+            Some((_, Some(Named::Impairment(step)))) => self.end_impairment(*step),
             Some((_, Some(Named::Filter(number)))) => {
                 let number = *number;
                 self.network.end_filter(number);
                 self.env.record_action(None, Action::Heal(Some(format!("filter{number}"))));
             }
-            Some((name, _)) => return Err(format!("`{name}` is neither a partition nor a message filter")),
+            Some((name, _)) => {
+                let missing = || format!("`{name}` is neither a partition nor a message filter");
+                let holder = self.holder_named(name).ok_or_else(missing)?;
+                self.holders[holder].heal(None);
+                self.env.record_action(None, Action::Heal(Some(name.to_owned())));
+            }
         }
         Ok(())
     }

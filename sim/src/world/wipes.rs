@@ -41,7 +41,10 @@ impl World {
     /// Loses a disk for a script. Errors: the cluster would not survive it.
     pub(super) fn wipe_for(&mut self, m: usize, returns_ns: Option<u64>) -> Result<(), String> {
         if !self.checks.may_be_wiped(&self.env, &self.machines, m) {
-            return Err(format!("the cluster would lose its quorum of disks without that of m{m}"));
+            return Err(format!(
+                "the cluster would lose its quorum of disks without that of {m}",
+                m = self.env.plan.names.of(m)
+            ));
         }
         self.wipe(m, returns_ns);
         Ok(())
@@ -53,7 +56,7 @@ impl World {
         self.env.record_action(None, Action::Wipe { member: MemberRef::Number(m), returns_ns });
         self.env.marks.hit(Mark::DiskLost);
         self.env.marks.hit_if(Mark::DiskOfLeaderLost, self.checks.statuses[m].leads);
-        self.env.log(Some(m), Class::Disk, || format!("m{m} loses its disk"));
+        self.env.log(Some(m), Class::Disk, |names| format!("{m} loses its disk", m = names.of(m)));
         self.env.trace.fold(m as u64);
         if let Some(process) = self.machines[m].process.take() {
             self.close_run(m, process.run);

@@ -276,7 +276,10 @@ impl Draft<'_> {
                 count => format!(", as the last of {count} new leaders"),
             };
             let m = history.runs[last.run].member;
-            self.add_event(last.at.at_ns, &format!("m{m} is elected and begins the TTL again{others}"));
+            self.add_event(
+                last.at.at_ns,
+                &format!("{m} is elected and begins the TTL again{others}", m = self.output.plan.names.of(m)),
+            );
         }
     }
 
@@ -333,7 +336,10 @@ impl Draft<'_> {
         let request = describe::request(&op.request);
         self.add_event(
             op.call.at_ns,
-            &format!("a client sends `{request}` to m{}, and gets no result{waited}{end}", op.member),
+            &format!(
+                "a client sends `{request}` to {}, and gets no result{waited}{end}",
+                self.output.plan.names.of(op.member)
+            ),
         );
         self.allowed_by = Some(if fate.is_some() { UNKNOWN_RESULT } else { NO_LATENCY });
     }
@@ -356,9 +362,12 @@ impl Draft<'_> {
         let how = if former == next {
             "is elected again".to_owned()
         } else {
-            format!("replaces m{former} as the leader")
+            format!("replaces {former} as the leader", former = self.output.plan.names.of(former))
         };
-        self.add_event(new.at.at_ns, &format!("m{next} {how}, in term {}", new.term));
+        self.add_event(
+            new.at.at_ns,
+            &format!("{next} {how}, in term {}", new.term, next = self.output.plan.names.of(next)),
+        );
     }
 
     /// `broken`: the failure of a check, as opposed to one of a step.

@@ -5,7 +5,7 @@ mod symptom;
 use std::collections::BTreeSet;
 
 use holdfast_core::Request;
-use holdfast_scenarios::{Action, ScenarioStep, When, member_number};
+use holdfast_scenarios::{Action, ScenarioStep, When};
 use holdfast_sim::plan::{Plan, Profile, SECOND};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::script::{Expectations, Script};
@@ -70,9 +70,8 @@ impl<'a> Experiment<'a> {
         for (number, performed) in self.original.performed.steps.iter().enumerate() {
             let is_explained =
                 [Symptom::FailedStep(number), Symptom::NoResult(number)].contains(&self.symptom);
-            let intervention =
-                faults::describe_intervention(&performed.action, self.original.plan.recording.is_some());
-            let fault = faults::describe(&performed.action, self.original.history.ids.len());
+            let intervention = faults::describe_intervention(&performed.action, self.original);
+            let fault = faults::describe(&performed.action, self.original);
             let Some(text) = fault.or(intervention.filter(|_| !is_explained)) else { continue };
 
             let step = &self.script[number];
@@ -83,7 +82,7 @@ impl<'a> Experiment<'a> {
                 continue;
             }
 
-            let text = with_role(&text, findings::leader_at(&self.original.history, at_ns));
+            let text = with_role(self.original, &text, at_ns);
             match all.iter_mut().find(|fault| self.script[fault.steps[0]] == *step) {
                 Some(repeated) => repeated.steps.push(number),
                 None => all.push(Fault { line: step.line, at_ns, text, steps: vec![number] }),
@@ -146,7 +145,7 @@ impl<'a> Experiment<'a> {
                 action => action.clone(),
             };
 
-            if let Some(name) = faults::healed_as(&step.name, &performed.action) {
+            if let Some(name) = step.name.as_deref() {
                 removed_names.remove(name);
                 removed_names.extend(removed.contains(&number).then(|| name.to_owned()));
             }
@@ -232,12 +231,15 @@ impl<'a> Experiment<'a> {
     }
 }
 
-/// Says so if the first member in a text is the leader.
-fn with_role(text: &str, leader: Option<usize>) -> String {
+/// Says so if the first member in a text is the leader at this time.
+fn with_role(output: &RunOutput, text: &str, at_ns: u64) -> String {
+    let names: Vec<String> = (0..output.history.ids.len()).map(|m| output.plan.names.of(m)).collect();
     let mut words: Vec<&str> = text.split(' ').collect();
-    let first = words.iter().position(|word| member_number(word.trim_start_matches('(')).is_some());
-    if let Some((at, m)) = first.zip(leader)
-        && words[at] == format!("m{m}")
+    let first =
+        words.iter().position(|word| names.iter().any(|name| name == word.trim_matches(['(', ')', ','])));
+
+    if let Some((at, m)) = first.zip(findings::leader_at(&output.history, at_ns))
+        && words[at] == names[m]
     {
         words.insert(at, "the leader");
     }

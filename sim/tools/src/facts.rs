@@ -73,7 +73,7 @@ impl Facts {
         let mut faults = Vec::new();
         for period in periods(output) {
             for (from, to) in period.blocked_links(members.len()) {
-                members[from].unreached.push(Fact::plain(period.span_ns.clone(), format!("m{to}")));
+                members[from].unreached.push(Fact::plain(period.span_ns.clone(), output.plan.names.of(to)));
             }
             for member in period.action.members() {
                 let MemberRef::Number(m) = member else { continue };
@@ -142,7 +142,7 @@ impl MemberFacts {
             ..MemberFacts::default()
         };
         for period in &views.status.all {
-            extend_or_add(&mut facts.status, status_fact(period.span_ns.clone(), &period.value));
+            extend_or_add(&mut facts.status, status_fact(output, period.span_ns.clone(), &period.value));
             extend_or_add(&mut facts.clock, clock_fact(period.span_ns.clone(), &period.value));
         }
 
@@ -194,27 +194,27 @@ fn extend_or_add(facts: &mut Vec<Fact>, next: Fact) {
     }
 }
 
-pub fn role_text(status: &StatusView) -> String {
+pub fn role_text(output: &RunOutput, status: &StatusView) -> String {
     match status.role {
         Role::Down => "down".to_owned(),
         Role::Leaderless => "knows no leader".to_owned(),
-        Role::Follows(leader) => format!("follows m{leader}"),
+        Role::Follows(leader) => format!("follows {leader}", leader = output.plan.names.of(leader)),
         Role::Leads if status.is_forked => "leads a new cluster".to_owned(),
         Role::Leads => "leads".to_owned(),
     }
 }
 
-fn status_fact(span_ns: Range<u64>, status: &StatusView) -> Fact {
+fn status_fact(output: &RunOutput, span_ns: Range<u64>, status: &StatusView) -> Fact {
     let StatusView { term, revision, is_forked, .. } = status;
     let (role, leader) = match status.role {
         Role::Down => ("down", None),
         Role::Leaderless => ("leaderless", None),
-        Role::Follows(leader) => ("follower", Some(format!("m{leader}"))),
+        Role::Follows(leader) => ("follower", Some(output.plan.names.of(leader))),
         Role::Leads => ("leader", None),
     };
     Fact {
         span_ns,
-        text: format!("{}, term {term}, revision {revision}", role_text(status)),
+        text: format!("{}, term {term}, revision {revision}", role_text(output, status)),
         json: json!({ "role": role, "follows": leader, "term": term, "revision": revision, "new_cluster": is_forked }),
     }
 }
@@ -282,7 +282,9 @@ fn entry_text(output: &RunOutput, entry: &EntryView) -> String {
             };
             let id = command.change.member_id();
             let number = output.history.ids.iter().position(|known| *known == id);
-            number.map_or(format!("{verb} member {id:x}"), |m| format!("{verb} m{m}"))
+            number.map_or(format!("{verb} member {id:x}"), |m| {
+                format!("{verb} {m}", m = output.plan.names.of(m))
+            })
         }),
     };
     decoded.unwrap_or_else(|error| format!("unreadable: {}", error.0))

@@ -5,17 +5,28 @@ pub mod periods;
 use holdfast_core::Request;
 use holdfast_incident::words::{self, printable};
 use holdfast_scenarios::{
-    Action, Damage, DamageKind, Down, FilterAction, FlushFault, HolderFault, MemberGroup, MessageFilter,
+    Action, Damage, DamageKind, Down, FilterAction, FlushFault, LinkFault, MemberGroup, MemberNames,
+    MessageFilter,
 };
-use holdfast_sim::describe::{cut, group, member};
+use holdfast_sim::describe::{self, cut};
 use holdfast_sim::plan::{MS, SECOND};
 use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::recorded_plan::PerformedAction;
 
 /// A clause in the present tense. `None`: the action is no fault.
-pub fn describe(action: &Action, member_count: usize) -> Option<String> {
+pub fn describe(action: &Action, output: &RunOutput) -> Option<String> {
+    let names = &output.plan.names;
+    let member = |one| describe::member(names, one);
+    let group = |members| describe::group(names, members);
+    let is = |members| is(names, members);
+
     Some(match action {
+        Action::Cut { from, to, both: false } => {
+            format!("the network loses all messages from {} to {}", group(from), group(to))
+        }
+        Action::Impair { from, to, both, fault } => impairment([group(from), group(to)], *both, *fault),
         Action::Cut { from, to, .. } => format!("the network cuts {} off from {}", group(from), group(to)),
-        Action::CutLinks(links) => partition(member_count, links),
+        Action::CutLinks(links) => partition(names, output.history.ids.len(), links),
         Action::CutClients(members) => format!("clients cannot reach {}", group(members)),
         Action::CloseConnections(members) => format!("clients lose their connections to {}", group(members)),
         Action::LoseReplies(1) => "the response to the next write is lost".to_owned(),
@@ -24,9 +35,9 @@ pub fn describe(action: &Action, member_count: usize) -> Option<String> {
         Action::Clog { from, to, lasts_ns } => {
             format!("messages from {} to {} wait for {}", member(from), member(to), duration(*lasts_ns))
         }
-        Action::Filter { action, filter } => filtering(*action, filter),
+        Action::Filter { action, filter } => filtering(names, *action, filter),
 
-        Action::Crash { members, power, down } => crash(members, *power, *down),
+        Action::Crash { members, power, down } => crash(&is(members), *power, *down),
         Action::CrashAfter { member: m, trigger, .. } => {
             format!("{} is set to crash after an event of the kind `{}`", member(m), trigger.name())
         }
@@ -80,16 +91,18 @@ pub fn describe(action: &Action, member_count: usize) -> Option<String> {
     })
 }
 
-/// The same for a request with which an operator changes the cluster. `is_random`: random clients revoke and compact
-/// all the time.
-pub fn describe_intervention(action: &Action, is_random: bool) -> Option<String> {
+/// The same for a request with which an operator changes the cluster.
+pub fn describe_intervention(action: &Action, output: &RunOutput) -> Option<String> {
+    // Random clients revoke and compact all the time.
+    let is_random = output.plan.recording.is_some();
     let call = match action {
         Action::Call { call, .. } => call,
         Action::CompactAll(_) => return Some("the history is compacted".to_owned()),
         _ => return None,
     };
 
-    let subject = call.subject.as_ref().map_or("a member".to_owned(), member);
+    let subject =
+        call.subject.as_ref().map_or("a member".to_owned(), |one| describe::member(&output.plan.names, one));
     Some(match &call.request {
         Request::MemberAdd { is_learner: false, .. } => "a voter is added".to_owned(),
         Request::MemberRemove { .. } => format!("{subject} is removed"),
@@ -104,18 +117,18 @@ pub fn describe_intervention(action: &Action, is_random: bool) -> Option<String>
     })
 }
 
-/// The name with which `heal` ends the fault of a step: that of the step, or else that of an isolated holder.
-pub fn healed_as<'a>(name: &'a Option<String>, action: &'a Action) -> Option<&'a str> {
-    let isolation = action.as_holder_fault().filter(|(_, fault)| *fault == HolderFault::Isolate);
-    name.as_deref().or(isolation.map(|(holder, _)| holder))
+/// Whether `heal` with this name ends a fault: it is the name of its step, or that of the holder whose link it strikes.
+pub fn is_healed_by(fault: &PerformedAction, name: &str) -> bool {
+    fault.name.as_deref() == Some(name) || fault.action.holder_link().is_some_and(|link| link.holder == name)
 }
 
 /// Replaces the ids of members by their names.
 pub fn with_names(output: &RunOutput, mut text: String) -> String {
     if text.contains("member ") || text.contains(" (") {
         for (m, id) in output.history.ids.iter().enumerate() {
-            text =
-                text.replace(&format!("member {id:x}"), &format!("m{m}")).replace(&format!(" ({id:x})"), "");
+            text = text
+                .replace(&format!("member {id:x}"), &output.plan.names.of(m))
+                .replace(&format!(" ({id:x})"), "");
         }
     }
     text
@@ -131,31 +144,43 @@ pub fn duration(ns: u64) -> String {
 }
 
 /// The members as the subject of "to be".
-fn is(members: &MemberGroup) -> String {
+fn is(names: &MemberNames, members: &MemberGroup) -> String {
     let is_one = matches!(members, MemberGroup::Of(members) if members.len() == 1);
-    format!("{} {}", group(members), if is_one { "is" } else { "are" })
+    format!("{} {}", describe::group(names, members), if is_one { "is" } else { "are" })
 }
 
-fn partition(member_count: usize, links: &[(usize, usize)]) -> String {
+fn partition(names: &MemberNames, member_count: usize, links: &[(usize, usize)]) -> String {
     let is_isolated = |m: &usize| {
         links.len() == 2 * (member_count - 1) && links.iter().all(|(from, to)| from == m || to == m)
     };
     if let Some(m) = (0..member_count).find(is_isolated) {
-        return format!("m{m} is cut off from the other members");
+        return format!("{m} is cut off from the other members", m = names.of(m));
     }
     if links.iter().all(|(from, to)| links.contains(&(*to, *from))) {
-        return format!("the network is cut ({})", cut(member_count, links, &[]));
+        return format!("the network is cut ({})", cut(names, member_count, links, &[]));
     }
-    let links: Vec<String> = links.iter().map(|(from, to)| format!("from m{from} to m{to}")).collect();
+    let links: Vec<String> = links
+        .iter()
+        .map(|&(from, to)| format!("from {from} to {to}", from = names.of(from), to = names.of(to)))
+        .collect();
     format!("the network loses all messages {}", links.join(" and "))
 }
 
-fn crash(members: &MemberGroup, power: bool, down: Down) -> String {
+fn impairment([from, to]: [String; 2], both: bool, fault: LinkFault) -> String {
+    let link = if both { format!("between {from} and {to}") } else { format!("from {from} to {to}") };
+    match fault {
+        LinkFault::Loss(share) => format!("{}% of the messages {link} are lost", (share * 100.0) as f32),
+        LinkFault::Delay(adds_ns) => format!("each message {link} takes {} longer", duration(adds_ns)),
+    }
+}
+
+/// `subject_is`: the beginning of the clause, with its verb.
+fn crash(subject_is: &str, power: bool, down: Down) -> String {
     let how = if power { "switched off" } else { "killed" };
     match down {
-        Down::For(0) if !power => format!("{} restarted", is(members)),
-        Down::For(ns) => format!("{} {how}, and down for {}", is(members), duration(ns)),
-        Down::Random | Down::UntilStarted => format!("{} {how}", is(members)),
+        Down::For(0) if !power => format!("{subject_is} restarted"),
+        Down::For(ns) => format!("{subject_is} {how}, and down for {}", duration(ns)),
+        Down::Random | Down::UntilStarted => format!("{subject_is} {how}"),
     }
 }
 
@@ -184,7 +209,7 @@ fn damaging(kind: DamageKind) -> &'static str {
     }
 }
 
-fn filtering(action: FilterAction, filter: &MessageFilter) -> String {
+fn filtering(names: &MemberNames, action: FilterAction, filter: &MessageFilter) -> String {
     let verb = match action {
         FilterAction::Hold => "held",
         FilterAction::Copy => "copied",
@@ -192,14 +217,14 @@ fn filtering(action: FilterAction, filter: &MessageFilter) -> String {
     };
     let limit =
         if filter.count == u64::MAX { String::new() } else { format!(" (the next {})", filter.count) };
-    format!("{} are {verb}{limit}", filtered_messages(filter))
+    format!("{} are {verb}{limit}", filtered_messages(names, filter))
 }
 
-pub fn filtered_messages(filter: &MessageFilter) -> String {
+pub fn filtered_messages(names: &MemberNames, filter: &MessageFilter) -> String {
     let MessageFilter { kind, from, to, .. } = filter;
     let side = |preposition: &str, group: &Option<MemberGroup>| match group {
         Some(MemberGroup::Of(members)) => {
-            let members: Vec<String> = members.iter().map(member).collect();
+            let members: Vec<String> = members.iter().map(|one| describe::member(names, one)).collect();
             format!(" {preposition} {}", members.join(" "))
         }
         _ => String::new(),

@@ -51,7 +51,7 @@ impl Inspection<'_> {
             });
 
             let mut member = list(&facts.status).pop().unwrap_or_else(|| json!({ "role": "down" }));
-            member["name"] = format!("m{m}").into();
+            member["name"] = self.output.plan.names.of(m).into();
             member["clock"] = list(&facts.clock).pop().into();
             member["cannot_reach"] = list(&facts.unreached).into();
             member["verdict"] = list(&facts.verdict).pop().into();
@@ -110,7 +110,11 @@ impl Inspection<'_> {
         let shown: BTreeSet<u64> =
             ends.chain(difference).flat_map(|end| end.saturating_sub(ENTRIES_SHOWN - 1)..=end).collect();
 
-        writeln!(f, "\n  index  {}", line(members.map(|m| format!("m{m}")).collect()).trim_end())?;
+        writeln!(
+            f,
+            "\n  index  {}",
+            line(members.map(|m| self.output.plan.names.of(m)).collect()).trim_end()
+        )?;
         for (index, row) in logs.iter().filter(|(index, _)| shown.contains(index)) {
             if !shown.contains(&(index - 1)) && *index > 1 {
                 writeln!(f, "    ...")?;
@@ -119,7 +123,21 @@ impl Inspection<'_> {
             let mark = if diverges(row) { '!' } else { ' ' };
             writeln!(f, "{mark} {index:>5}  {}", line(cells.collect()).trim_end())?;
         }
-        write!(f, "\n[term] committed   (term) not committed   x overwritten later   ! the logs diverge")
+        let rows = logs.iter().filter(|(index, _)| shown.contains(index)).map(|(_, row)| &row[..]);
+        write!(f, "\n{}", self.legend(&rows.collect::<Vec<_>>()))
+    }
+
+    /// Explains only the signs that these rows have.
+    fn legend(&self, rows: &[&[Option<&EntryFact>]]) -> String {
+        let entries = || rows.iter().flat_map(|row| row.iter().flatten());
+        let open = || entries().filter(|entry| entry.committed_ns > self.at_ns);
+        let signs = [
+            (entries().any(|entry| entry.committed_ns <= self.at_ns), "[term] committed"),
+            (open().next().is_some(), "(term) not committed"),
+            (open().any(|entry| entry.is_overwritten), "x overwritten later"),
+            (rows.iter().any(|row| diverges(row)), "! the logs diverge"),
+        ];
+        signs.iter().filter(|(occurs, _)| *occurs).map(|(_, text)| *text).collect::<Vec<_>>().join("   ")
     }
 
     fn cell(&self, entry: &EntryFact) -> String {

@@ -5,7 +5,7 @@ mod unrecorded;
 use std::collections::BTreeSet;
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_scenarios::{Action, is_unknown};
+use holdfast_scenarios::{Action, LinkFault, MemberGroup, MemberNames, is_unknown};
 use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
@@ -55,6 +55,8 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
     let Some(record) = &output.record else { return Vec::new() };
     let client_of = |op: usize| output.history.ops[op].client;
     let mut narrator = Narrator {
+        output,
+        names: &output.plan.names,
         record,
         history: &output.history,
         now: Moment::default(),
@@ -63,7 +65,7 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         filters: Vec::new(),
         held: Vec::new(),
         has_full_disk: false,
-        isolated_holders: Vec::new(),
+        link_faults: Vec::new(),
         of_steps: output.performed.steps.iter().filter_map(|step| step.op).map(client_of).collect(),
         of_holders: output
             .holders
@@ -94,6 +96,8 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
 }
 
 struct Narrator<'a> {
+    output: &'a RunOutput,
+    names: &'a MemberNames,
     record: &'a Record,
     history: &'a History,
     now: Moment,
@@ -105,8 +109,8 @@ struct Narrator<'a> {
     /// The texts about held messages since the last action on a message filter.
     held: Vec<String>,
     has_full_disk: bool,
-    /// Each with the name of its step.
-    isolated_holders: Vec<(Option<String>, String)>,
+    /// The faults of single links that have not ended.
+    link_faults: Vec<&'a PerformedAction>,
     /// The numbers of clients.
     of_steps: BTreeSet<u32>,
     of_holders: BTreeSet<u32>,
@@ -147,7 +151,10 @@ impl<'a> Narrator<'a> {
 
     fn call(&mut self, op: &Op) {
         if op.response.as_ref().is_none_or(|response| response.at.at_ns - op.call.at_ns >= LONG_NS) {
-            self.add_request(op, format!("request to m{}: {}", op.member, describe::request(&op.request)));
+            self.add_request(
+                op,
+                format!("request to {}: {}", self.names.of(op.member), describe::request(&op.request)),
+            );
         }
     }
 
@@ -165,14 +172,20 @@ impl<'a> Narrator<'a> {
             }
             _ => "",
         };
-        self.add_request(op, format!("m{} answers {request}: {result}{revision}{note}", op.member));
+        self.add_request(
+            op,
+            format!("{} answers {request}: {result}{revision}{note}", self.names.of(op.member)),
+        );
     }
 
     fn timeout(&mut self, number: usize) {
         self.timed_out_ops.push(number);
         let op = &self.history.ops[number];
         let request = describe::request(&op.request);
-        self.add_request(op, format!("m{} does not answer {request} before the client's timeout", op.member));
+        self.add_request(
+            op,
+            format!("{} does not answer {request} before the client's timeout", self.names.of(op.member)),
+        );
     }
 
     fn stream_message(&mut self, m: usize, message: &StreamMessage) {
@@ -181,7 +194,10 @@ impl<'a> Narrator<'a> {
             StreamMessage::Op(_) => "request to",
             StreamMessage::Delivered(..) => "response of",
         };
-        self.add(Topic::Protocol, format!("watch {direction} m{m}: {}", describe::stream_message(message)));
+        self.add(
+            Topic::Protocol,
+            format!("watch {direction} {m}: {}", describe::stream_message(message), m = self.names.of(m)),
+        );
     }
 
     fn frame(&mut self, what: &'a What) {
@@ -239,7 +255,7 @@ impl<'a> Narrator<'a> {
         }
         if !text.ends_with("the state at entry 0") {
             let verb = if started.is_some() { "restarts" } else { "refuses to start" };
-            self.add(Topic::Protocol, format!("m{m} {verb}"));
+            self.add(Topic::Protocol, format!("{m} {verb}", m = self.names.of(m)));
         }
     }
 
@@ -252,7 +268,7 @@ impl<'a> Narrator<'a> {
         ];
         let kind = kinds.iter().find(|(fragment, _)| text.contains(fragment));
         let what = kind.map_or("an operation fails", |(_, what)| what);
-        self.add(Topic::Protocol, format!("on the disk of m{m} {what}"));
+        self.add(Topic::Protocol, format!("on the disk of {m} {what}", m = self.names.of(m)));
     }
 
     fn member_state(&mut self, state: &'a MemberState) {
@@ -261,7 +277,15 @@ impl<'a> Narrator<'a> {
         if before.is_some_and(|before| (before.term, before.vote) != (state.term, state.vote))
             && let Some(vote) = state.vote.filter(|vote| *vote != m)
         {
-            self.add(Topic::Protocol, format!("m{m} votes for m{vote} in term {}", state.term));
+            self.add(
+                Topic::Protocol,
+                format!(
+                    "{m} votes for {vote} in term {}",
+                    state.term,
+                    m = self.names.of(m),
+                    vote = self.names.of(vote)
+                ),
+            );
         }
         let led = before.is_some_and(|before| before.role == StateRole::Leader);
         let leads = state.role == StateRole::Leader;
@@ -271,17 +295,24 @@ impl<'a> Narrator<'a> {
             let others: Vec<String> = others
                 .filter(|other| other.member != m && other.role == StateRole::Leader)
                 .map(|other| {
-                    format!("; m{} still considers itself the leader of term {}", other.member, other.term)
+                    format!(
+                        "; {} still considers itself the leader of term {}",
+                        self.names.of(other.member),
+                        other.term
+                    )
                 })
                 .collect();
-            self.add(Topic::Cluster, format!("m{m} leads in term {term}{}", others.concat()));
+            self.add(
+                Topic::Cluster,
+                format!("{m} leads in term {term}{}", others.concat(), m = self.names.of(m)),
+            );
         } else if led && !leads {
             let why = if before.is_some_and(|before| before.term < term) {
                 format!("learns of term {term}")
             } else {
                 "has received nothing from a majority for an election timeout".to_owned()
             };
-            self.add(Topic::Cluster, format!("m{m} {why} and steps down"));
+            self.add(Topic::Cluster, format!("{m} {why} and steps down", m = self.names.of(m)));
         }
         let follows = state.leader.filter(|leader| !leads && *leader != m);
         if let (Some(leader), Some(before)) = (follows, before)
@@ -289,7 +320,14 @@ impl<'a> Narrator<'a> {
             && before.term < term
             && before.term > 1
         {
-            self.add(Topic::Cluster, format!("m{m} follows m{leader} in term {term}"));
+            self.add(
+                Topic::Cluster,
+                format!(
+                    "{m} follows {leader} in term {term}",
+                    m = self.names.of(m),
+                    leader = self.names.of(leader)
+                ),
+            );
         }
     }
 
@@ -300,16 +338,17 @@ impl<'a> Narrator<'a> {
             return;
         }
         let kind = message.text.split(['(', ':']).next().unwrap_or_default();
-        let text = format!("m{} => m{} {kind} is held", message.from, message.to);
+        let text = format!("{} => {} {kind} is held", self.names.of(message.from), self.names.of(message.to));
         if !self.held.contains(&text) {
             self.add(Topic::Protocol, text.clone());
             self.held.push(text);
         }
     }
 
-    fn action(&mut self, PerformedAction { at, name, action, .. }: &PerformedAction) {
+    fn action(&mut self, performed: &'a PerformedAction) {
+        let PerformedAction { at, name, action, .. } = performed;
         if let Action::Filter { filter, .. } = action {
-            self.filters.push((name.clone().unwrap_or_default(), filtered_messages(filter)));
+            self.filters.push((name.clone().unwrap_or_default(), filtered_messages(self.names, filter)));
         }
         self.has_full_disk |= matches!(action, Action::FillDisk(_));
 
@@ -318,7 +357,7 @@ impl<'a> Narrator<'a> {
             self.add(Topic::Fault, "all disks have space again");
         }
 
-        self.follow_isolation(name, action);
+        self.follow_links(performed);
 
         let messages_of = |name: &str| {
             let filter = self.filters.iter().find(|(filter, _)| filter == name);
@@ -337,8 +376,9 @@ impl<'a> Narrator<'a> {
             Action::Heal(None) if !self.filters.is_empty() => {
                 "all messages are delivered normally again".to_owned()
             }
+            Action::Start(_) => return,
             _ if action.as_holder_fault().is_some() => {
-                faults::describe(action, self.history.ids.len()).expect("it is a fault")
+                faults::describe(action, self.output).expect("it is a fault")
             }
             // The record has these, with their details.
             Action::CutLinks(_) | Action::CutClients(_) | Action::Clog { .. } | Action::Pause { .. } => {
@@ -346,7 +386,7 @@ impl<'a> Narrator<'a> {
             }
             Action::Crash { .. } | Action::CrashAfter { .. } | Action::ChangeRelease { .. } => return,
             Action::Damage { .. } | Action::Mishandle { .. } => return,
-            _ => match faults::describe(action, self.history.ids.len()) {
+            _ => match faults::describe(action, self.output) {
                 Some(text) => text,
                 None => return,
             },
@@ -355,19 +395,37 @@ impl<'a> Narrator<'a> {
         self.add(Topic::Fault, text);
     }
 
-    fn follow_isolation(&mut self, name: &Option<String>, action: &Action) {
-        match action {
-            Action::Cut { from, .. } => self
-                .isolated_holders
-                .push((faults::healed_as(name, action).map(str::to_owned), describe::group(from))),
+    fn follow_links(&mut self, performed: &'a PerformedAction) {
+        match &performed.action {
+            Action::Cut { .. } | Action::Impair { .. } => self.link_faults.push(performed),
             Action::Heal(healed) => {
-                let ended =
-                    self.isolated_holders.extract_if(.., |(name, _)| healed.is_none() || name == healed);
-                for (_, holder) in ended.collect::<Vec<_>>() {
-                    self.add(Topic::Fault, format!("{holder} reaches the members again"));
+                let is_ended = |fault: &mut &PerformedAction| {
+                    healed.as_ref().is_none_or(|name| faults::is_healed_by(fault, name))
+                };
+                for fault in self.link_faults.extract_if(.., is_ended).collect::<Vec<_>>() {
+                    self.add(Topic::Fault, self.repair_text(&fault.action));
                 }
             }
             _ => {}
+        }
+    }
+
+    fn repair_text(&self, fault: &Action) -> String {
+        let group = |members| describe::group(self.names, members);
+        match fault {
+            Action::Impair { from, to, fault, .. } => {
+                let kind = if matches!(fault, LinkFault::Loss(_)) { "loss" } else { "delay" };
+                format!("the {kind} between {} and {} ends", group(from), group(to))
+            }
+            _ => {
+                let link = fault.holder_link().expect("a partition among members has links instead of sides");
+                let members = if matches!(link.members, MemberGroup::Of(_)) {
+                    group(link.members)
+                } else {
+                    "the members".to_owned()
+                };
+                format!("{} reaches {members} again", link.holder.escape_debug())
+            }
         }
     }
 

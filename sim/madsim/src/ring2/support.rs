@@ -106,6 +106,8 @@ fn check_step(step: &ScenarioStep) -> Result<(), &'static str> {
             Err("a member with a damaged file does not start")
         }
         Action::Suspend { .. } => Err("all members share one clock in ring 2, so none can be suspended"),
+        Action::Impair { .. } => Err("ring 2 cannot lose or delay the messages of single links"),
+        Action::Clock { rate, .. } if *rate >= 2.0 => Err("clocks run less than twice as fast in ring 2"),
         Action::WallClock { .. } => Err("members have no journal in ring 2, so wall clocks have no effect"),
         Action::ChangeRelease { .. } => Err("all members run this release"),
         Action::DisturbFlush { occurrence, .. } if occurrence.at_ns > 0 || occurrence.nth > 0 => {

@@ -109,7 +109,8 @@ impl Checks {
             self.compactions.differing = Some(compaction.0);
             self.compactions.differing_ns = env.clock.now_ns;
             let what = format!(
-                "m{m} computes the hash {hash} for the compaction {compaction:?}, another member {known}"
+                "{m} computes the hash {hash} for the compaction {compaction:?}, another member {known}",
+                m = env.plan.names.of(m)
             );
             env.fail("hash_kv", "same-compaction-hash", what);
         }
@@ -138,8 +139,9 @@ impl Checks {
         };
         if newest.is_none_or(|newest| revision > newest) {
             let what = format!(
-                "m{m} compacts at revision {revision}, but {:?} allows only {newest:?}",
-                env.plan.settings.auto_compaction
+                "{m} compacts at revision {revision}, but {:?} allows only {newest:?}",
+                env.plan.settings.auto_compaction,
+                m = env.plan.names.of(m)
             );
             return env.fail("auto_compaction", "retention-by-own-clock", what);
         }
@@ -147,7 +149,8 @@ impl Checks {
         // A leader that applied its own removal in this turn was still leader when it decided to compact.
         let status = self.statuses[m];
         if !status.leads && !status.led {
-            let what = format!("m{m} compacts at {revision} although it does not lead");
+            let what =
+                format!("{m} compacts at {revision} although it does not lead", m = env.plan.names.of(m));
             return env.fail("auto_compaction", "only-leader-compacts", what);
         }
         if let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction {
@@ -174,7 +177,8 @@ impl Checks {
         if newest.is_none_or(|newest| revision > newest) {
             let retention_ns = env.plan.member(m).free_space_ns;
             let what = format!(
-                "m{m} compacts at {revision}, but a retention of {retention_ns:?} ns allows {newest:?}"
+                "{m} compacts at {revision}, but a retention of {retention_ns:?} ns allows {newest:?}",
+                m = env.plan.names.of(m)
             );
             env.fail("auto_compaction", "retention-of-free-space", what);
         }
@@ -188,13 +192,14 @@ impl Checks {
         let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction else {
             return;
         };
-        let kept_ns = (retention_ns as f64 / (1.0 + env.plan.drift)) as u64;
+        let kept_ns = (retention_ns as f64 / env.history.bounds.fastest_rate()) as u64;
         let is_old = |(at_ns, _): &&(u64, i64)| at_ns + kept_ns <= env.clock.now_ns + ROUNDING_NS;
         let newest = self.compactions.reached.iter().rfind(is_old).map(|(_, revision)| *revision);
         if newest.is_none_or(|newest| revision > newest) {
             let kept_s = kept_ns as f64 / 1e9;
             let what = format!(
-                "m{m} compacts at revision {revision}, but {kept_s} s ago the newest revision was {newest:?}"
+                "{m} compacts at revision {revision}, but {kept_s} s ago the newest revision was {newest:?}",
+                m = env.plan.names.of(m)
             );
             env.fail("auto_compaction", "retention-in-true-time", what);
         }

@@ -23,7 +23,11 @@ impl Checks {
             if let Some(kept) =
                 machines.damaged_checkpoints(m).pop().filter(|last| has_later_entry || Some(*last) == newest)
             {
-                let what = format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept));
+                let what = format!(
+                    "{m} has not replaced {}, which is damaged",
+                    checkpoint_file(kept),
+                    m = env.plan.names.of(m)
+                );
                 env.fail("scrub", "damaged-checkpoint-replaced", what);
             }
         }
@@ -69,11 +73,19 @@ impl Checks {
         let may_have_lost = |m: usize| self.wiped_logs.contains_key(&m);
         match verdict {
             Ok(()) if self.knows_lost_run(machines, to, from) && self.statuses[from].applied == 0 => {
-                let what = format!("m{to} accepts m{from}, which has lost a run that it knows");
+                let what = format!(
+                    "{to} accepts {from}, which has lost a run that it knows",
+                    to = env.plan.names.of(to),
+                    from = env.plan.names.of(from)
+                );
                 env.fail("wiped", "witness-refuses-wiped", what);
             }
             Err(objection) if !may_have_lost(from) && !may_have_lost(to) => {
-                let what = format!("m{to} refuses m{from}, although both are intact: {objection}");
+                let what = format!(
+                    "{to} refuses {from}, although both are intact: {objection}",
+                    to = env.plan.names.of(to),
+                    from = env.plan.names.of(from)
+                );
                 env.fail("wiped", "intact-members-meet", what);
             }
             _ => {}
@@ -113,9 +125,10 @@ impl Checks {
         }
         if process.inbox.inputs.is_empty() && self.runs[m].required_index > process.node.gauges().last_index {
             let what = format!(
-                "m{m} lost its disk and continues, although it had acknowledged entry {} and has only {}",
+                "{m} lost its disk and continues, although it had acknowledged entry {} and has only {}",
                 self.runs[m].required_index,
-                process.node.gauges().last_index
+                process.node.gauges().last_index,
+                m = env.plan.names.of(m)
             );
             return env.fail("wiped", "stops-without-entries", what);
         }
@@ -131,7 +144,8 @@ impl Checks {
         let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore(_));
         if applied.iter().rev().take_while(is_current).any(is_of_later_run) {
             let what = format!(
-                "m{m} lost its disk and continues, although it received an entry of its own with an epoch after {epoch}"
+                "{m} lost its disk and continues, although it received an entry of its own with an epoch after {epoch}",
+                m = env.plan.names.of(m)
             );
             env.fail("wiped", "stops-at-later-run", what);
         }
@@ -141,7 +155,8 @@ impl Checks {
 /// Checks that a scrub has found all damage.
 pub fn check_scrub(env: &mut Environment, machines: &Machines, m: usize, found: &[LogIndex]) {
     if let Some(missed) = machines.damaged_checkpoints(m).into_iter().find(|index| !found.contains(index)) {
-        let what = format!("m{m} does not find the damage in {}", checkpoint_file(missed));
+        let what =
+            format!("{m} does not find the damage in {}", checkpoint_file(missed), m = env.plan.names.of(m));
         env.fail("scrub", "scrub-finds-damage", what);
     }
 }

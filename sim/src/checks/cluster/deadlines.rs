@@ -158,7 +158,7 @@ impl Checks {
             wrong = deadlines.find_wrong(env, turn);
         }
         if let Some(Broken { rule, what }) = wrong {
-            env.fail("lease_deadline", rule, format!("m{} {what}", turn.member));
+            env.fail("lease_deadline", rule, format!("{} {what}", env.plan.names.of(turn.member)));
         }
     }
 }

@@ -88,7 +88,10 @@ impl Checks {
         self.forced_start = Some(ForcedStart { member: m, through: Some(committed) });
         let last = self.logs[m].last();
         if committed < last {
-            let what = format!("m{m} founds a new cluster with {committed} of its {last} entries");
+            let what = format!(
+                "{m} founds a new cluster with {committed} of its {last} entries",
+                m = env.plan.names.of(m)
+            );
             env.fail("recovery", "forced-start-keeps-log", what);
         }
     }

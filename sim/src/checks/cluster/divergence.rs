@@ -30,8 +30,9 @@ impl Checks {
         }
         let comment = if is_right { "which is true" } else { "which is wrong" };
         let differing =
-            machines.number_of(member).map_or("an unknown member".to_owned(), |m| format!("m{m}"));
-        let what = format!("m{m} reports that the data of {differing} differs, {comment}");
+            machines.number_of(member).map_or("an unknown member".to_owned(), |m| env.plan.names.of(m));
+        let what =
+            format!("{m} reports that the data of {differing} differs, {comment}", m = env.plan.names.of(m));
         env.fail("corruption", "only-differing-data-reported", what);
     }
 
@@ -54,7 +55,7 @@ impl Checks {
     /// Ends the run if the member that has stopped because of its data is the right one.
     pub fn on_inconsistent_start(&self, env: &mut Environment, machines: &Machines, m: usize) {
         if self.divergent_member(machines) != Some(m) {
-            let what = format!("m{m} stops, but its data is right");
+            let what = format!("{m} stops, but its data is right", m = env.plan.names.of(m));
             return env.fail("corruption", "only-differing-member-stops", what);
         }
         env.marks.hit(Mark::DivergentMemberStopped);
@@ -79,7 +80,11 @@ impl Checks {
 
     pub fn fail_without_report(&self, env: &mut Environment, machines: &Machines) {
         let m = self.divergent_member(machines).expect("a report is expected only after a change");
-        let what = format!("the data of m{m} differs, but {:?} reports nothing", env.plan.settings.integrity);
+        let what = format!(
+            "the data of {m} differs, but {:?} reports nothing",
+            env.plan.settings.integrity,
+            m = env.plan.names.of(m)
+        );
         env.fail("corruption", "difference-is-reported", what);
     }
 }

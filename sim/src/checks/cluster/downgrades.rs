@@ -88,8 +88,12 @@ impl Checks {
         let state = machines[m].process.as_ref().expect("it is running").node.state();
         let expected = self.versions.at(state.applied.0);
         if state.versions != expected {
-            let what =
-                format!("m{m} has {:?} after entry {}, not {expected:?}", state.versions, state.applied);
+            let what = format!(
+                "{m} has {:?} after entry {}, not {expected:?}",
+                state.versions,
+                state.applied,
+                m = env.plan.names.of(m)
+            );
             env.fail("downgrade", "versions-follow-log", what);
         }
     }
@@ -123,7 +127,7 @@ impl Checks {
             (Ok(_), _) => false,
         };
         if !is_right {
-            let what = format!("m{m} answers {action:?} {version} with {result:?}");
+            let what = format!("{m} answers {action:?} {version} with {result:?}", m = env.plan.names.of(m));
             env.fail("downgrade", "downgrade-response", what);
         }
     }
@@ -135,7 +139,11 @@ impl Checks {
         let members = self.configs.members_at(status.applied_before);
         let is_newer = |other: &usize| !self.members[*other].has_run_older_release;
         if let Some(newer) = members.into_iter().filter_map(|id| machines.number_of(id)).find(is_newer) {
-            let what = format!("m{m} ends the downgrade, but m{newer} has never run the older release");
+            let what = format!(
+                "{m} ends the downgrade, but {newer} has never run the older release",
+                m = env.plan.names.of(m),
+                newer = env.plan.names.of(newer)
+            );
             env.fail("downgrade", "downgrade-waits-for-all", what);
         }
     }

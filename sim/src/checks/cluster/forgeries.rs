@@ -56,7 +56,8 @@ impl Checks {
         self.runs[m].forged.refused += 1;
         env.marks.hit(Mark::InvalidMessageRefused);
         if self.runs[m].forged.refused > self.runs[m].forged.received {
-            let what = format!("m{m} refuses a valid message: from {from:x}: {what}");
+            let what =
+                format!("{m} refuses a valid message: from {from:x}: {what}", m = env.plan.names.of(m));
             env.fail("peer", "valid-message-accepted", what);
         }
     }
@@ -65,7 +66,10 @@ impl Checks {
     pub fn check_forged(&self, env: &mut Environment, m: usize) {
         let Forged { received, refused, maybe_refused } = self.runs[m].forged;
         if refused + maybe_refused < received {
-            let what = format!("m{m} received {received} forged messages and refused {refused}");
+            let what = format!(
+                "{m} received {received} forged messages and refused {refused}",
+                m = env.plan.names.of(m)
+            );
             env.fail("peer", "forged-message-refused", what);
         }
     }

@@ -33,9 +33,10 @@ impl Checks {
             if env.clock.now_ns - self.leftovers.listed_ns > LEFTOVER_NS_MAX {
                 let held: Vec<String> = held.iter().map(|(name, size)| format!("{name} ({size})")).collect();
                 let what = format!(
-                    "after {} s without clients and faults, m{m} keeps: {}",
+                    "after {} s without clients and faults, {m} keeps: {}",
                     LEFTOVER_NS_MAX / SECOND,
-                    held.join(", ")
+                    held.join(", "),
+                    m = env.plan.names.of(*m)
                 );
                 env.fail("leftover", "nothing-held-at-rest", what);
             }

@@ -35,12 +35,15 @@ impl Checks {
         let healthy: Vec<usize> = self.healthy(machines).collect();
         for m in healthy {
             let Some(process) = &machines[m].process else {
-                let what = format!("m{m} is not running at the end");
+                let what = format!("{m} is not running at the end", m = env.plan.names.of(m));
                 return env.fail("no_progress", "running-after-faults", what);
             };
             let LogIndex(applied) = process.node.state().applied;
             if applied < committed {
-                let what = format!("m{m} has applied only {applied} of {committed} entries");
+                let what = format!(
+                    "{m} has applied only {applied} of {committed} entries",
+                    m = env.plan.names.of(m)
+                );
                 return env.fail("no_progress", "caught-up-after-faults", what);
             }
             self.take_digest(env, machines, m);
@@ -74,8 +77,9 @@ impl Checks {
         let limit = LOG_DUE_TIMES_MAX * due_bytes.max(member.layout.segment_bytes);
         if on_disk > limit {
             let what = format!(
-                "m{m} keeps {on_disk} bytes of log on disk, more than {limit}: {LOG_DUE_TIMES_MAX} times a \
-                 segment, or the {due_bytes} bytes that make a checkpoint due"
+                "{m} keeps {on_disk} bytes of log on disk, more than {limit}: {LOG_DUE_TIMES_MAX} times a \
+                 segment, or the {due_bytes} bytes that make a checkpoint due",
+                m = env.plan.names.of(m)
             );
             env.fail("memory", "log-on-disk", what);
         }
@@ -98,7 +102,12 @@ impl Checks {
                 }
             });
             if !is_successful {
-                let what = format!("m{} responded to {:?} with {:?}", op.member, op.request, op.response);
+                let what = format!(
+                    "{} responded to {:?} with {:?}",
+                    env.plan.names.of(op.member),
+                    op.request,
+                    op.response
+                );
                 return env.fail("no_progress", "final-requests-served", what);
             }
         }
@@ -114,8 +123,9 @@ impl Checks {
 pub fn check_first_election(env: &mut Environment, m: usize, term: u64) {
     if let Some(first) = env.history.leaderships.first().filter(|_| env.is_known_to_be_good()) {
         let what = format!(
-            "there is no fault, but m{m} is elected in term {term}, after a leader of term {}",
-            first.term
+            "there is no fault, but {m} is elected in term {term}, after a leader of term {}",
+            first.term,
+            m = env.plan.names.of(m)
         );
         env.fail("calm_election", "first-leader-stays", what);
     }

@@ -199,8 +199,9 @@ impl Checks {
         let sent = self.load.done[m].sent_bytes;
         if sent > limit {
             let what = format!(
-                "m{m} sent {sent} bytes in a second, more than {limit} for requests of {} bytes",
-                self.requested_bytes()
+                "{m} sent {sent} bytes in a second, more than {limit} for requests of {} bytes",
+                self.requested_bytes(),
+                m = env.plan.names.of(m)
             );
             env.fail("busy", "sent-bytes", what);
         }
@@ -229,7 +230,8 @@ impl Checks {
         }
         let before = &self.load.forwarded.1;
         if commands.iter().any(|command| before.contains(command)) {
-            let what = format!("m{m} forwards a command to a leader twice in a turn");
+            let what =
+                format!("{m} forwards a command to a leader twice in a turn", m = env.plan.names.of(m));
             return env.fail("busy", "one-forward-per-turn", what);
         }
         self.load.forwarded.1.extend_from_slice(commands);
@@ -242,8 +244,9 @@ impl Checks {
         let limit = WRITTEN_AGAIN_MAX * self.requested_bytes();
         if written > limit {
             let what = format!(
-                "m{m} wrote {written} bytes of log in a second, more than {limit} for requests of {} bytes",
-                self.requested_bytes()
+                "{m} wrote {written} bytes of log in a second, more than {limit} for requests of {} bytes",
+                self.requested_bytes(),
+                m = env.plan.names.of(m)
             );
             env.fail("busy", "written-bytes", what);
         }
@@ -274,8 +277,9 @@ impl Checks {
         }
         if times > limit {
             let what = format!(
-                "m{m}: {work:?} {times} times in second {}, more than {limit} for {requests} requests",
-                self.load.second
+                "{m}: {work:?} {times} times in second {}, more than {limit} for {requests} requests",
+                self.load.second,
+                m = env.plan.names.of(m)
             );
             env.fail("busy", "turns-and-messages", what);
         }
@@ -305,7 +309,8 @@ impl Checks {
         for (kind, held, limit) in bounds {
             if held > limit {
                 let what = format!(
-                    "m{m} holds {held} {kind}; its limits and {requests} recent requests allow {limit}"
+                    "{m} holds {held} {kind}; its limits and {requests} recent requests allow {limit}",
+                    m = env.plan.names.of(m)
                 );
                 env.fail("memory", "queue-lengths", what);
             }

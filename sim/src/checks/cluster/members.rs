@@ -174,7 +174,7 @@ impl Checks {
         mut voters: Vec<usize>,
     ) {
         voters.sort_unstable();
-        env.log(None, Class::Node, || format!("entry {index} is {change:?}: voters are {voters:?}"));
+        env.log(None, Class::Node, |_| format!("entry {index} is {change:?}: voters are {voters:?}"));
         self.configs.list.push(MemberConfig { from: index, member_table, voters });
         self.configs.new_changes.push(change.clone());
         env.counts.member_changes += 1;
@@ -189,7 +189,8 @@ impl Checks {
         let last = self.logs[m].last();
         if !machines[m].directory.is_wiped && !machines[m].is_destroyed && last * 10 < floor * 9 {
             let what = format!(
-                "m{m} is promoted with {last} entries, less than nine tenths of the {floor} of all voters"
+                "{m} is promoted with {last} entries, less than nine tenths of the {floor} of all voters",
+                m = env.plan.names.of(m)
             );
             env.fail("members", "promoted-learner-caught-up", what);
         }
@@ -220,8 +221,9 @@ impl Checks {
         let on_disk = self.logs[m].commit_on_disk();
         if change > on_disk {
             let what = format!(
-                "m{m} reports the membership change {change} as committed, but the commit index on its \
-                 disk is {on_disk}"
+                "{m} reports the membership change {change} as committed, but the commit index on its \
+                 disk is {on_disk}",
+                m = env.plan.names.of(m)
             );
             env.fail("durability", "change-on-disk-before-sent", what);
         }
@@ -251,7 +253,8 @@ impl Checks {
             return;
         }
         let what = format!(
-            "m{m} has the members {listed:?}, and raft has {raft:?}, after entry {applied}; expected {expected:?}"
+            "{m} has the members {listed:?}, and raft has {raft:?}, after entry {applied}; expected {expected:?}",
+            m = env.plan.names.of(m)
         );
         env.fail("members", "members-follow-log", what);
     }

@@ -44,7 +44,8 @@ impl Checks {
         if !process.node.holds_response(waiter) {
             if bytes > SMALL_BYTES_MAX || (is_list && bytes > budget_bytes / SMALL_PER_BUDGET) {
                 let what = format!(
-                    "m{m} does not count a response of {bytes} bytes against its budget of {budget_bytes}"
+                    "{m} does not count a response of {bytes} bytes against its budget of {budget_bytes}",
+                    m = env.plan.names.of(m)
                 );
                 env.fail("memory", "large-response-counted", what);
             }
@@ -56,13 +57,17 @@ impl Checks {
         let counted = process.node.response_memory();
         let counted_bytes = counted.held_bytes + counted.exempt_bytes;
         if counted_bytes < sending.values().sum() {
-            let what = format!("m{m} counts only {counted_bytes} bytes for responses of {sending:?} bytes");
+            let what = format!(
+                "{m} counts only {counted_bytes} bytes for responses of {sending:?} bytes",
+                m = env.plan.names.of(m)
+            );
             env.fail("memory", "response-bytes-counted", what);
         }
         let held_bytes = sending.values().sum::<u64>() - sending.values().max().unwrap_or(&0);
         if held_bytes > budget_bytes {
             let what = format!(
-                "m{m} holds responses of {held_bytes} bytes besides the largest; its budget is {budget_bytes}"
+                "{m} holds responses of {held_bytes} bytes besides the largest; its budget is {budget_bytes}",
+                m = env.plan.names.of(m)
             );
             env.fail("memory", "response-budget", what);
         }
@@ -77,7 +82,11 @@ pub fn check_store(env: &mut Environment, m: usize, store: &Mvcc) {
     });
     // The tombstones of a large deletion are listed before they are written.
     if !store.is_deleting() && !(least..=most).contains(&store.bytes()) {
-        let what = format!("m{m} counts {} bytes for records of {least} to {most}", store.bytes());
+        let what = format!(
+            "{m} counts {} bytes for records of {least} to {most}",
+            store.bytes(),
+            m = env.plan.names.of(m)
+        );
         env.fail("memory", "store-size", what);
     }
 }

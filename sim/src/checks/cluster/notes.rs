@@ -99,7 +99,8 @@ impl Checks {
             let Effect::Note(note) = effect else { continue };
             has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
             if !noted.take(env, turn, note, has_new_state) {
-                let what = format!("m{m} reports {note:?}, which has not happened now");
+                let what =
+                    format!("{m} reports {note:?}, which has not happened now", m = env.plan.names.of(m));
                 return env.fail("report", "note-is-true", what);
             }
         }
@@ -110,7 +111,11 @@ impl Checks {
             noted.inherited = Some(turn.gauges.compact_revision);
         }
         if let Some(what) = noted.omission(turn) {
-            env.fail("report", "change-has-note", format!("m{m} does not report a change of {what}"));
+            env.fail(
+                "report",
+                "change-has-note",
+                format!("{m} does not report a change of {what}", m = env.plan.names.of(m)),
+            );
         }
     }
 }

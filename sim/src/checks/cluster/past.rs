@@ -26,7 +26,10 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
         let found = match response {
             Ok(found) => found,
             Err(why) if journal.must_know(recorded) => {
-                let what = format!("m{m} has recorded the revision at {at_ns} ns, but answers {why:?}");
+                let what = format!(
+                    "{m} has recorded the revision at {at_ns} ns, but answers {why:?}",
+                    m = env.plan.names.of(m)
+                );
                 return env.fail("read", "recorded-revision-known", what);
             }
             Err(_) => continue,
@@ -35,8 +38,10 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
         if correct_revision != Some(found.revision) {
             let revision = found.revision;
             let second = at_ns as f64 / SECOND as f64;
-            let what =
-                format!("m{m} reports revision {revision} for {second} s, but it was {correct_revision:?}");
+            let what = format!(
+                "{m} reports revision {revision} for {second} s, but it was {correct_revision:?}",
+                m = env.plan.names.of(m)
+            );
             return env.fail("read", "past-revision", what);
         }
         env.marks.hit(Mark::PastRevisionReported);
@@ -51,7 +56,10 @@ pub fn check_recalled(env: &mut Environment, m: usize, journal: &Journal, recall
     let at_ns = env.clock.now_ns.checked_sub(retention_ns + retention_ns / 10);
     let Some(revision) = at_ns.and_then(|at_ns| journal.revision_at(at_ns)) else { return };
     if !recalled.iter().any(|past| past.age_ns >= retention_ns && past.revision >= revision) {
-        let what = format!("m{m} has forgotten the age of revision {revision}: {recalled:?}");
+        let what = format!(
+            "{m} has forgotten the age of revision {revision}: {recalled:?}",
+            m = env.plan.names.of(m)
+        );
         env.fail("auto_compaction", "ages-survive-restart", what);
     }
 }

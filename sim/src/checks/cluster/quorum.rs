@@ -22,9 +22,10 @@ impl Checks {
         if !is_right {
             let voters = self.configs.voters();
             let what = format!(
-                "m{m} commits entry {index} of term {}, which only {:?} have on disk; voters are {voters:?}",
+                "{m} commits entry {index} of term {}, which only {:?} have on disk; voters are {voters:?}",
                 now.term,
-                self.keepers(index, now.term)
+                self.keepers(index, now.term),
+                m = env.plan.names.of(m)
             );
             env.fail("durability", "commit-needs-quorum", what);
         }
@@ -56,8 +57,10 @@ impl Checks {
         if !is_right {
             let voters = self.configs.voters();
             let got: Vec<usize> = (0..machines.len()).filter(|voter| has_voted(*voter)).collect();
-            let what =
-                format!("m{m} leads in term {term} with only the votes of {got:?}; voters are {voters:?}");
+            let what = format!(
+                "{m} leads in term {term} with only the votes of {got:?}; voters are {voters:?}",
+                m = env.plan.names.of(m)
+            );
             env.fail("election", "leader-has-votes", what);
         }
     }

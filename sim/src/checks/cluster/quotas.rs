@@ -74,7 +74,7 @@ impl Checks {
 
         let plan = env.plan.member(m);
         let request = &env.history.ops[op].request;
-        let accepts = || format!("m{m} accepts {}", describe::request(request));
+        let accepts = || format!("{m} accepts {}", describe::request(request), m = env.plan.names.of(m));
         let bytes = entry_bytes(request, "", 0).filter(|_| goes_through_log(request)).unwrap_or(0);
         if is_beyond_quota {
             let what = format!(
@@ -121,9 +121,10 @@ impl Checks {
         let late = self.healthy(machines).find(is_late);
         if let Some(m) = late {
             let what = format!(
-                "m{m} has been at its quota of {:?} bytes since {:?} ns, but does not raise the alarm",
+                "{m} has been at its quota of {:?} bytes since {:?} ns, but does not raise the alarm",
                 env.plan.member(m).quota_bytes,
-                self.runs[m].quota.alarm_due_since
+                self.runs[m].quota.alarm_due_since,
+                m = env.plan.names.of(m)
             );
             env.fail("no_progress", "full-member-raises-alarm", what);
         }

@@ -112,14 +112,16 @@ impl Checks {
         let before = self.logs[m].last();
         let summary = match self.logs[m].take(frames, through, &env.history.log) {
             Ok(summary) => summary,
-            Err(why) => return env.fail("append", why.rule, format!("m{m}: {why}")),
+            Err(why) => return env.fail("append", why.rule, format!("{m}: {why}", m = env.plan.names.of(m))),
         };
         let run = machines[m].run_number().expect("it is running");
         let epoch = machines[m].process.as_ref().expect("it is running").node.epoch();
         self.epochs.insert((m, epoch), run);
         if let Some(index) = summary.overwrote {
             env.marks.hit(Mark::TailOverwritten);
-            env.log(Some(m), Class::Node, || format!("m{m} overwrites its log from entry {index} on"));
+            env.log(Some(m), Class::Node, |names| {
+                format!("{m} overwrites its log from entry {index} on", m = names.of(m))
+            });
             self.observe_overwrite(env, machines, m);
         }
         let log = &self.logs[m];
@@ -140,7 +142,11 @@ impl Checks {
         let gauges = machines[m].process.as_ref().expect("it is running").node.gauges();
         let before = self.statuses[m];
         if before.leads && gauges.is_leader && gauges.term == before.term {
-            let what = format!("m{m} leads in term {} and overwrites entries of its own", gauges.term);
+            let what = format!(
+                "{m} leads in term {} and overwrites entries of its own",
+                gauges.term,
+                m = env.plan.names.of(m)
+            );
             env.fail("raft", "leader-only-appends", what);
         }
     }
@@ -168,17 +174,21 @@ impl Checks {
         let before = std::mem::replace(&mut self.statuses[m], status);
         if status.term < before.term || status.committed < before.committed || status.applied < before.applied
         {
-            let what = format!("m{m} went back from {before:?} to {status:?}");
+            let what = format!("{m} went back from {before:?} to {status:?}", m = env.plan.names.of(m));
             return env.fail("raft", "indexes-never-fall", what);
         }
         let version = process.node.state().version;
         let known = env.plan.member(m).state_version;
         if version > known {
-            let what = format!("m{m} supports state versions up to {known}, but has version {version}");
+            let what = format!(
+                "{m} supports state versions up to {known}, but has version {version}",
+                m = env.plan.names.of(m)
+            );
             return env.fail("version", "state-version-supported", what);
         }
         if status.applied > status.committed {
-            let what = format!("m{m} has applied beyond its commit index: {status:?}");
+            let what =
+                format!("{m} has applied beyond its commit index: {status:?}", m = env.plan.names.of(m));
             return env.fail("raft", "applied-within-commit", what);
         }
         if before.leads && status.leads && status.term == before.term && status.committed > before.committed {
@@ -218,8 +228,10 @@ impl Checks {
         let term = self.logs[m].term_of(status.committed).unwrap_or(status.term);
         if term != status.term {
             let what = format!(
-                "m{m} leads in term {} and commits entry {} of term {term}",
-                status.term, status.committed
+                "{m} leads in term {} and commits entry {} of term {term}",
+                status.term,
+                status.committed,
+                m = env.plan.names.of(m)
             );
             env.fail("raft", "commits-own-term", what);
         }
@@ -234,24 +246,30 @@ impl Checks {
                 return;
             }
             let what = format!(
-                "m{m} applied entry {index}, but its log has the entries {} to {}",
+                "{m} applied entry {index}, but its log has the entries {} to {}",
                 log.base().0 + 1,
-                log.last()
+                log.last(),
+                m = env.plan.names.of(m)
             );
             return env.fail("raft", "applied-from-log", what);
         };
         if let Some(known) = env.history.log.get(index as usize - 1) {
             if !record.is(known) {
                 let what = format!(
-                    "m{m} applied entry {index} of term {}, another member one of term {}",
-                    record.term, known.term
+                    "{m} applied entry {index} of term {}, another member one of term {}",
+                    record.term,
+                    known.term,
+                    m = env.plan.names.of(m)
                 );
                 env.fail("state_machine", "same-entry-applied", what);
             }
             return;
         }
         if index != committed + 1 {
-            let what = format!("m{m} applied entry {index}, but the last committed one is {committed}");
+            let what = format!(
+                "{m} applied entry {index}, but the last committed one is {committed}",
+                m = env.plan.names.of(m)
+            );
             return env.fail("raft", "applied-in-order", what);
         }
         let term = record.term;
@@ -260,9 +278,10 @@ impl Checks {
         let is_bootstrap = index <= env.plan.members.len() as u64 && record.kind == EntryKind::Conf;
         if !is_bootstrap && !self.is_kept_by_quorum(index, term) && !self.is_committed_by_force(index) {
             let what = format!(
-                "m{m} applied entry {index} of term {term}, which only the members {:?} have on disk; voters are {:?}",
+                "{m} applied entry {index} of term {term}, which only the members {:?} have on disk; voters are {:?}",
                 self.keepers(index, term),
-                self.configs.voters()
+                self.configs.voters(),
+                m = env.plan.names.of(m)
             );
             return env.fail("durability", "applied-on-quorum", what);
         }
@@ -364,15 +383,19 @@ impl Checks {
         message: &PeerMessage,
     ) {
         if !self.logs[m].is_booted() {
-            let what = format!("m{m} sends {message:?} before its boot record is durable");
+            let what =
+                format!("{m} sends {message:?} before its boot record is durable", m = env.plan.names.of(m));
             return env.fail("durability", "boot-record-before-send", what);
         }
         self.check_change_written(env, m, message);
         let PeerMessage::Raft(raft_message) = message else { return };
         let kind = raft_message.get_msg_type();
         if raft_message.from != machines[m].id.0 {
-            let what =
-                format!("m{m} sends a message with the sender {:x}: {raft_message:?}", raft_message.from);
+            let what = format!(
+                "{m} sends a message with the sender {:x}: {raft_message:?}",
+                raft_message.from,
+                m = env.plan.names.of(m)
+            );
             return env.fail("raft", "own-sender", what);
         }
         let is_pre = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
@@ -380,8 +403,9 @@ impl Checks {
         let term = self.logs[m].term_on_disk();
         if !is_pre && raft_message.term > term {
             let what = format!(
-                "m{m} sends in term {}, but {hard:?} is on its disk: {raft_message:?}",
-                raft_message.term
+                "{m} sends in term {}, but {hard:?} is on its disk: {raft_message:?}",
+                raft_message.term,
+                m = env.plan.names.of(m)
             );
             return env.fail("durability", "term-on-disk", what);
         }
@@ -419,7 +443,15 @@ impl Checks {
     pub fn observe_leader(&mut self, env: &mut Environment, m: usize, term: u64) {
         let known = *self.elections.leaders.entry(term).or_insert(m);
         if known != m {
-            env.fail("election", "one-leader-per-term", format!("m{known} and m{m} lead in term {term}"));
+            env.fail(
+                "election",
+                "one-leader-per-term",
+                format!(
+                    "{known} and {m} lead in term {term}",
+                    known = env.plan.names.of(known),
+                    m = env.plan.names.of(m)
+                ),
+            );
         }
     }
 
@@ -427,13 +459,16 @@ impl Checks {
     pub fn observe_vote(&mut self, env: &mut Environment, m: usize, term: u64, to: u64) {
         let known = *self.elections.votes.entry((term, m)).or_insert(to);
         if known != to {
-            let what = format!("m{m} votes for {known:x} and {to:x} in term {term}");
+            let what = format!("{m} votes for {known:x} and {to:x} in term {term}", m = env.plan.names.of(m));
             return env.fail("election", "one-vote-per-term", what);
         }
         let hard = self.logs[m].hard;
         let is_kept = hard.term.0 > term || (hard.term.0 == term && hard.vote == MemberId(to));
         if !is_kept {
-            let what = format!("m{m} votes for {to:x} in term {term}, but {hard:?} is on its disk");
+            let what = format!(
+                "{m} votes for {to:x} in term {term}, but {hard:?} is on its disk",
+                m = env.plan.names.of(m)
+            );
             env.fail("durability", "vote-on-disk", what);
         }
     }
@@ -444,10 +479,11 @@ impl Checks {
         let log = &self.logs[m];
         if message.term == log.newest_term() && !log.is_durable(message.index) {
             let what = format!(
-                "m{m} acknowledges entry {} in term {}, but its disk has only {} entries",
+                "{m} acknowledges entry {} in term {}, but its disk has only {} entries",
                 message.index,
                 message.term,
-                log.last_durable()
+                log.last_durable(),
+                m = env.plan.names.of(m)
             );
             env.fail("durability", "acknowledged-on-disk", what);
         }
@@ -462,9 +498,10 @@ impl Checks {
         let log = &self.logs[m];
         if index > log.base().0 && log.term_of(index) != Some(expected_term) {
             let what = format!(
-                "m{m} leads in term {term} without the committed entry {index} of term {expected_term}; \
+                "{m} leads in term {term} without the committed entry {index} of term {expected_term}; \
                  its own entry has term {:?}",
-                log.term_of(index)
+                log.term_of(index),
+                m = env.plan.names.of(m)
             );
             env.fail("election", "leader-completeness", what);
         }
@@ -475,7 +512,11 @@ impl Checks {
         for a in 0..machines.len() {
             for b in 0..a {
                 if let Some(what) = self.logs[a].mismatch(&self.logs[b]) {
-                    return env.fail("log_matching", "equal-prefixes", format!("m{a} and m{b}: {what}"));
+                    return env.fail(
+                        "log_matching",
+                        "equal-prefixes",
+                        format!("{a} and {b}: {what}", a = env.plan.names.of(a), b = env.plan.names.of(b)),
+                    );
                 }
             }
         }

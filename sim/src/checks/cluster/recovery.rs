@@ -25,7 +25,11 @@ pub fn check_skipped(
         if frame.entries.first().is_some_and(|entry| entry.index <= checkpoint) {
             // Without the vote, the earlier segments may be needed all the same.
             if frame.hard.is_some() && disk.counts.damaged == 0 {
-                let what = format!("m{m} reads {}, although {name} continues its checkpoint", segments[0]);
+                let what = format!(
+                    "{m} reads {}, although {name} continues its checkpoint",
+                    segments[0],
+                    m = env.plan.names.of(m)
+                );
                 env.fail("work", "start-skips-replaced-log", what);
             }
             return;

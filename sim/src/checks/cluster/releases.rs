@@ -34,8 +34,11 @@ impl Checks {
                 && machines.number_of(*id).is_some_and(|m| self.members[m].supported_version_max < version)
         });
         if let Some(lagging) = lagging.and_then(|id| machines.number_of(id)) {
-            let what =
-                format!("m{m} raises the state version to {version}, which m{lagging} never supported");
+            let what = format!(
+                "{m} raises the state version to {version}, which {lagging} never supported",
+                m = env.plan.names.of(m),
+                lagging = env.plan.names.of(lagging)
+            );
             env.fail("version", "raised-when-all-support", what);
         }
     }
@@ -62,8 +65,9 @@ impl Checks {
         });
         if let Some(m) = outdated.filter(|_| all_healthy) {
             let what = format!(
-                "all members support state version {STATE_VERSION}, but m{m} uses {:?}",
-                machines[m].process.as_ref().map(|process| process.node.state().version)
+                "all members support state version {STATE_VERSION}, but {m} uses {:?}",
+                machines[m].process.as_ref().map(|process| process.node.state().version),
+                m = env.plan.names.of(m)
             );
             env.fail("no_progress", "state-version-after-faults", what);
         }

@@ -91,7 +91,10 @@ impl Checks {
                 requests.dropped.remove(&number).filter(|dropped| *dropped < env.counts.turns)
             {
                 let request = describe::request(&env.history.ops[number].request);
-                let what = format!("m{m} answers {request}, which was abandoned in turn {dropped}");
+                let what = format!(
+                    "{m} answers {request}, which was abandoned in turn {dropped}",
+                    m = env.plan.names.of(m)
+                );
                 env.fail("leftover", "abandoned-request-is-dropped", what);
             }
 
@@ -129,7 +132,11 @@ impl Checks {
 
         if let Some(Broken { rule, what }) = broken {
             let request = describe::request(&op.request);
-            env.fail("refusal", rule, format!("m{m} answers {request} with {result:?}, but {what}"));
+            env.fail(
+                "refusal",
+                rule,
+                format!("{m} answers {request} with {result:?}, but {what}", m = env.plan.names.of(m)),
+            );
         }
     }
 
@@ -245,8 +252,13 @@ impl Timeout {
     fn check(&self, env: &mut Environment, m: usize) {
         let Timeout { op, status, waited_ns, has_snapshot } = *self;
         let request = &env.history.ops[op].request;
-        let what =
-            || format!("m{m} answers {} with {status:?} after {waited_ns} ns", describe::request(request));
+        let what = || {
+            format!(
+                "{m} answers {} with {status:?} after {waited_ns} ns",
+                describe::request(request),
+                m = env.plan.names.of(m)
+            )
+        };
 
         let is_change = is_about_members(request);
         let is_proposed =

@@ -63,7 +63,7 @@ impl Checks {
         if let Err(Broken { rule, what }) =
             self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn, before))
         {
-            env.fail("report", rule, format!("m{m} {what}"));
+            env.fail("report", rule, format!("{m} {what}", m = env.plan.names.of(m)));
         }
     }
 

@@ -20,21 +20,30 @@ impl Checks {
             let machine = &machines[m];
             let Some(process) = &machine.process else { continue };
             if let Some(file) = needless_file(env, machine, process) {
-                env.fail("leftover", "no-needless-file", format!("m{m} keeps the file {file}"));
+                env.fail(
+                    "leftover",
+                    "no-needless-file",
+                    format!("{m} keeps the file {file}", m = env.plan.names.of(m)),
+                );
             }
             if let Some(what) = misjudged_log(env.plan.member(m), machine, process) {
-                env.fail("leftover", "log-files-as-known", format!("m{m} {what}"));
+                env.fail("leftover", "log-files-as-known", format!("{m} {what}", m = env.plan.names.of(m)));
             }
             if let Some(revision) = compacted_record(process.node.state()) {
                 let what = format!(
-                    "m{m} keeps a record of revision {revision}, although it has compacted at {}",
-                    process.node.state().kv.compact_revision()
+                    "{m} keeps a record of revision {revision}, although it has compacted at {}",
+                    process.node.state().kv.compact_revision(),
+                    m = env.plan.names.of(m)
                 );
                 env.fail("leftover", "no-compacted-record", what);
             }
             let others = process.node.state().members.iter().filter(|member| member.id != machine.id);
             if !others.map(|member| (&member.id, &member.peer_urls)).eq(&process.connected) {
-                let what = format!("m{m} is connected to {:?}, not to its members", process.connected);
+                let what = format!(
+                    "{m} is connected to {:?}, not to its members",
+                    process.connected,
+                    m = env.plan.names.of(m)
+                );
                 env.fail("members", "connected-to-members", what);
             }
         }

@@ -29,9 +29,10 @@ impl Checks {
         }
         if process.node.configuration().is_some_and(|(voters, _)| voters.len() > 1) {
             let what = format!(
-                "m{m} leads although its disk has not returned for {ticks} ticks, more than two \
+                "{m} leads although its disk has not returned for {ticks} ticks, more than two \
                  election timeouts of {}",
-                env.plan.election_ticks_of(m)
+                env.plan.election_ticks_of(m),
+                m = env.plan.names.of(m)
             );
             env.fail("stalled_leader", "stalled-leader-steps-down", what);
         }

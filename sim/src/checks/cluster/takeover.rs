@@ -84,7 +84,11 @@ impl Checks {
             && runs_holdfast(m)
             && !memberships.any(|voters| is_quorum(voters, runs_holdfast))
         {
-            env.fail("takeover", "no-vote-of-etcd", format!("m{m} was elected with the vote of an etcd"));
+            env.fail(
+                "takeover",
+                "no-vote-of-etcd",
+                format!("{m} was elected with the vote of an etcd", m = env.plan.names.of(m)),
+            );
         }
     }
 }
@@ -98,7 +102,7 @@ pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
         _ => false,
     };
     if env.plan.member(m).runs_etcd && inputs.iter().any(has_own_command) {
-        let what = format!("m{m} runs etcd, and receives an entry of Holdfast");
+        let what = format!("{m} runs etcd, and receives an entry of Holdfast", m = env.plan.names.of(m));
         env.fail("takeover", "no-entry-for-etcd", what);
     }
 }

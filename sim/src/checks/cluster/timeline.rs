@@ -217,12 +217,17 @@ impl Checks {
         }
         for entry in turn.entries {
             if !witness.take(turn, entry) {
-                let what = format!("the timeline of m{m} has {:?}, and lacks {:?}", entry.event, witness.due);
+                let what = format!(
+                    "the timeline of {m} has {:?}, and lacks {:?}",
+                    entry.event,
+                    witness.due,
+                    m = env.plan.names.of(m)
+                );
                 return env.fail("timeline", "event-is-true", what);
             }
         }
         if turn.has_tick && !witness.due.is_empty() {
-            let what = format!("the timeline of m{m} lacks {:?}", witness.due);
+            let what = format!("the timeline of {m} lacks {:?}", witness.due, m = env.plan.names.of(m));
             return env.fail("timeline", "event-is-recorded", what);
         }
 
@@ -230,7 +235,11 @@ impl Checks {
         let changes_leader = turn.entries.iter().any(|entry| matches!(entry.event, Event::Leader { .. }));
         let needs_members = (turn.has_tick || changes_leader) && !turn.node.is_replaying();
         if needs_members && !witness.lists_members_of(turn.node) {
-            let what = format!("the timeline of m{m} has outdated members: {:?}", witness.members);
+            let what = format!(
+                "the timeline of {m} has outdated members: {:?}",
+                witness.members,
+                m = env.plan.names.of(m)
+            );
             env.fail("timeline", "members-are-current", what);
         }
     }

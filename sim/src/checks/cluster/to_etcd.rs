@@ -34,7 +34,11 @@ pub fn check_conversion(env: &mut Environment, m: usize, disk: &SimDisk) {
     };
 
     if let Err(Broken { rule, what }) = convert(found, &mut rng) {
-        env.fail("recovery", rule, format!("m{m} is converted for etcd, and {what}"));
+        env.fail(
+            "recovery",
+            rule,
+            format!("{m} is converted for etcd, and {what}", m = env.plan.names.of(m)),
+        );
     }
 }
 

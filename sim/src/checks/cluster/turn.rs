@@ -123,7 +123,10 @@ impl Checks {
         run.is_idle = turn.is_idle;
         let work = run.last_turn.work;
         if run.is_needless && work.total() > 0 {
-            let what = format!("m{} has not asked for a turn, but had {work:?} to do", turn.member);
+            let what = format!(
+                "{} has not asked for a turn, but had {work:?} to do",
+                env.plan.names.of(turn.member)
+            );
             env.fail("no_progress", "work-asks-for-turn", what);
         }
     }

@@ -102,8 +102,10 @@ impl Checks {
         // `TurnWork` states how many budgets each part has.
         let parts = [(work.applying, 1), (work.reading, 3), (work.watching, 1), (work.maintaining, 4)];
         if parts.into_iter().any(|(units, budgets)| units > budgets * work_max) {
-            let what =
-                format!("m{m} does {work:?} in a turn; its parts may have 1, 3, 1 and 4 times {work_max}");
+            let what = format!(
+                "{m} does {work:?} in a turn; its parts may have 1, 3, 1 and 4 times {work_max}",
+                m = env.plan.names.of(m)
+            );
             return env.fail("work", "work-of-turn", what);
         }
         let status = self.statuses[m];
@@ -121,8 +123,9 @@ impl Checks {
             && work.applying > put_units_max
         {
             let what = format!(
-                "m{m} counts {} units for one put; the largest request allows {put_units_max}",
-                work.applying
+                "{m} counts {} units for one put; the largest request allows {put_units_max}",
+                work.applying,
+                m = env.plan.names.of(m)
             );
             return env.fail("work", "work-of-put", what);
         }
@@ -133,8 +136,10 @@ impl Checks {
             |payload: &Payload| if let Payload::Command(bytes) = payload { bytes.len() as u64 } else { 0 };
         let units: u64 = entries.iter().map(|entry| 1 + length(&entry.payload) / BYTES_PER_UNIT).sum();
         if units > work_max {
-            let what =
-                format!("m{m} applies entries of {units} units in a turn, although `work_max` is {work_max}");
+            let what = format!(
+                "{m} applies entries of {units} units in a turn, although `work_max` is {work_max}",
+                m = env.plan.names.of(m)
+            );
             env.fail("work", "entries-of-turn", what);
         }
     }
@@ -170,13 +175,16 @@ impl Checks {
         if let Some(items) =
             result.as_ref().ok().map(copied_items).filter(|items| counted < key_units_max.min(*items))
         {
-            let what = format!("m{m} counts {counted} units for a list of {items} items");
+            let what =
+                format!("{m} counts {counted} units for a list of {items} items", m = env.plan.names.of(m));
             return env.fail("work", "list-is-counted", what);
         }
         let turns = self.runs[m].last_turn.count - arrival.turn_count;
         if units > turns * READ_BUDGETS * work_max {
-            let what =
-                format!("m{m} reads {units} units in {turns} turns, although `work_max` is {work_max}");
+            let what = format!(
+                "{m} reads {units} units in {turns} turns, although `work_max` is {work_max}",
+                m = env.plan.names.of(m)
+            );
             env.fail("work", "read-in-slices", what);
         }
     }
@@ -190,9 +198,10 @@ impl Checks {
         let bytes_max = member.limits.checkpoint_piece_bytes_max as u64 + record_bytes;
         if chunk.number > 0 && chunk.bytes.len() as u64 > bytes_max {
             let what = format!(
-                "m{m} sends a chunk of {} bytes, more than {bytes_max}: \
+                "{m} sends a chunk of {} bytes, more than {bytes_max}: \
                  `checkpoint_piece_bytes_max` and a record of {record_bytes}",
-                chunk.bytes.len()
+                chunk.bytes.len(),
+                m = env.plan.names.of(m)
             );
             env.fail("work", "snapshot-chunk-size", what);
         }
@@ -216,8 +225,10 @@ pub fn check_backup_chunk(env: &mut Environment, m: usize, result: &Result<Respo
         chunk.records.iter().rev().skip(1).map(|record| record.key.len() + record.value.len()).sum();
     if count > sizes.backup_records_max as usize || bytes >= sizes.backup_bytes_max as usize {
         let what = format!(
-            "m{m} sends {count} records and over {bytes} bytes in a chunk; its limits are {} and {}",
-            sizes.backup_records_max, sizes.backup_bytes_max
+            "{m} sends {count} records and over {bytes} bytes in a chunk; its limits are {} and {}",
+            sizes.backup_records_max,
+            sizes.backup_bytes_max,
+            m = env.plan.names.of(m)
         );
         env.fail("work", "backup-chunk-size", what);
     }

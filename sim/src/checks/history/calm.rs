@@ -79,7 +79,7 @@ fn check_expiry(history: &History, applied_log: &AppliedLog, i: usize) -> Result
     let Some(ttl) = applied_log.model.at(i).lease(id).filter(|_| LEASES.contains(&id.0)) else {
         return Ok(());
     };
-    let ttl_ns = (ttl as f64 * SECOND as f64 * (1.0 - history.bounds.drift)) as u64;
+    let ttl_ns = (ttl as f64 * SECOND as f64 * history.bounds.shortest_share()) as u64;
     let is_ignored = |op: &&Op| {
         let result = op.response.as_ref().map(|response| (response.at, &response.result));
         // It has arrived before the lease was granted.

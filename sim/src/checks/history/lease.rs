@@ -89,7 +89,7 @@ fn check_not_early(
         let of_lease = renewals_of(applied_log, renewals, *id, granted);
         for renewal in of_lease.filter(|renewal| renewal.call.seq <= entry.seen.seq) {
             checked.leases += 1;
-            let floor = renewal.ttl as f64 * SECOND_NS * (1.0 - history.bounds.drift) - GRAIN_NS;
+            let floor = renewal.ttl as f64 * SECOND_NS * history.bounds.shortest_share() - GRAIN_NS;
             let age_ns = entry.seen.at_ns.saturating_sub(renewal.call.at_ns) as f64;
             if age_ns < floor {
                 let what = format!(
@@ -139,7 +139,7 @@ fn check_remaining_ttls(
                 .filter(|renewal| renewal.answered.seq < entry.seen.seq)
                 .map(|renewal| {
                     let passed = entry.seen.at_ns.saturating_sub(renewal.call.at_ns) as f64;
-                    renewal.ttl as f64 * SECOND_NS - passed * (1.0 + history.bounds.drift) - GRAIN_NS
+                    renewal.ttl as f64 * SECOND_NS - passed * history.bounds.fastest_rate() - GRAIN_NS
                 })
                 .fold(0.0, f64::max);
             checked.leases += 1;
@@ -195,7 +195,7 @@ fn check_remaining(history: &History, renewals: &[Renewal]) -> Result<(), Violat
             .iter()
             .filter(|r| r.id == *id && r.ttl == *granted_ttl && r.answered.seq < op.call.seq)
             .map(|r| {
-                let passed = (response.at.at_ns - r.call.at_ns) as f64 * (1.0 + history.bounds.drift);
+                let passed = (response.at.at_ns - r.call.at_ns) as f64 * history.bounds.fastest_rate();
                 ((r.ttl as f64 * SECOND_NS - passed - GRAIN_NS) / SECOND_NS).floor() as i64
             })
             .max();

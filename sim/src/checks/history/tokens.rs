@@ -59,7 +59,7 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
 
 /// Whether a member may have stopped waiting for the entry of a token by the moment `at`.
 pub(super) fn has_lost_patience(history: &History, arrived: Moment, at: Moment) -> bool {
-    (at.at_ns - arrived.at_ns) as f64 * (1.0 + history.bounds.drift) >= PATIENCE_NS
+    (at.at_ns - arrived.at_ns) as f64 * history.bounds.fastest_rate() >= PATIENCE_NS
 }
 
 /// A process run refuses a token.
@@ -80,7 +80,7 @@ pub(super) fn check_refusal(
     Refusal { run, arrived, at, applied }: Refusal,
 ) -> Result<(), Violation> {
     let Some(period) = applied_log.model.token(token) else { return Ok(()) };
-    let rate = 1.0 + history.bounds.drift;
+    let rate = history.bounds.fastest_rate();
     let skipped = history.skipped.iter().filter(|skipped| skipped.run == run && skipped.at < at);
     let is_missed =
         skipped.map(|skipped| skipped.through).max().is_none_or(|last| last >= period.from as u64);

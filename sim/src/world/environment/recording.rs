@@ -2,6 +2,7 @@
 
 use holdfast_core::boundary;
 use holdfast_core::peer::PeerMessage;
+use holdfast_scenarios::MemberNames;
 
 use super::Environment;
 use crate::describe;
@@ -24,12 +25,12 @@ impl Environment {
     }
 
     /// Adds a line to the trace, and to the record if there is one.
-    pub fn log(&mut self, member: Option<usize>, class: Class, text: impl FnOnce() -> String) {
+    pub fn log(&mut self, member: Option<usize>, class: Class, text: impl FnOnce(&MemberNames) -> String) {
         let at = self.current_moment();
         match &mut self.record {
-            None => self.trace.line(self.clock.now_ns, text),
+            None => self.trace.line(self.clock.now_ns, || text(&self.plan.names)),
             Some(record) => {
-                let text = text();
+                let text = text(&self.plan.names);
                 record.push(at, What::Note(record::Note { member, class, text: text.clone() }));
                 self.trace.line(self.clock.now_ns, || text);
             }
@@ -95,7 +96,7 @@ impl Environment {
     ) {
         let at = self.current_moment();
         let Some(record) = &mut self.record else { return };
-        let text = format!("cut {number}: {}", describe::cut(size, links, clients));
+        let text = format!("cut {number}: {}", describe::cut(&self.plan.names, size, links, clients));
         if !on {
             return record.end_span(at, SpanKind::Cut, &text);
         }
@@ -111,8 +112,18 @@ impl Environment {
         let Some(record) = &mut self.record else { return };
         let seconds = (until_ns - at.at_ns) as f64 / 1e9;
         let (text, members, links) = match to {
-            Some(to) => (format!("m{m} => m{to} clogs for {seconds:.3} s"), Vec::new(), vec![(m, to)]),
-            None => (format!("m{m} pauses for {seconds:.3} s"), vec![m], Vec::new()),
+            Some(to) => (
+                format!(
+                    "{m} => {to} clogs for {seconds:.3} s",
+                    m = self.plan.names.of(m),
+                    to = self.plan.names.of(to)
+                ),
+                Vec::new(),
+                vec![(m, to)],
+            ),
+            None => {
+                (format!("{m} pauses for {seconds:.3} s", m = self.plan.names.of(m)), vec![m], Vec::new())
+            }
         };
         record.begin(at, Span { kind, members, links, text, from_ns: at.at_ns, until_ns: Some(until_ns) });
     }
@@ -122,8 +133,8 @@ impl Environment {
         if self.record.is_none() {
             return;
         }
-        let name = |id| machines.number_of(id).map_or(format!("{id:x}"), |m| format!("m{m}"));
-        let Some(text) = describe::note(m, note, name) else { return };
+        let name = |id| machines.number_of(id).map_or(format!("{id:x}"), |m| self.plan.names.of(m));
+        let Some(text) = describe::note(&self.plan.names.of(m), note, name) else { return };
         self.record(|| What::Note(record::Note { member: Some(m), class: Class::Node, text }));
     }
 }

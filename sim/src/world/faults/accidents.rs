@@ -47,16 +47,20 @@ pub fn mishandle(
 ) -> Result<(), String> {
     let machine = &mut machines[m];
     if machine.process.is_some() {
-        return Err(format!("m{m} is running"));
+        return Err(format!("{m} is running", m = env.plan.names.of(m)));
     }
     // A full disk must not leave half of an accident.
     let mut disk = machine.disk.clone();
     let changed = change_files(&mut disk, accident, machine.directory.copy.as_ref());
-    changed.map_err(|error| format!("the files of m{m} cannot be changed: {error:?}"))?;
+    changed.map_err(|error| {
+        format!("the files of {m} cannot be changed: {error:?}", m = env.plan.names.of(m))
+    })?;
     machine.disk = disk;
     machine.directory.is_mishandled |= accident != Accident::StrayFiles;
     env.record_action(None, Action::Mishandle { member: MemberRef::Number(m), accident });
-    env.log(Some(m), Class::Disk, || format!("m{m}: its files are mishandled: {accident:?}"));
+    env.log(Some(m), Class::Disk, |names| {
+        format!("{m}: its files are mishandled: {accident:?}", m = names.of(m))
+    });
     Ok(())
 }
 

@@ -120,11 +120,11 @@ pub fn damage_file(
     machines[m].directory.damaged.insert(name.to_owned());
     let member = MemberRef::Number(m);
     env.record_action(None, Action::Damage { member, file: name.to_owned(), offset, damage });
-    env.log(Some(m), Class::Disk, || match damage {
-        Damage::Bit(bit) => format!("m{m}: bit {bit} of byte {offset} of {name} flips"),
-        Damage::LostWrite => format!("m{m}: a write to {name} at {offset} was lost"),
+    env.log(Some(m), Class::Disk, |names| match damage {
+        Damage::Bit(bit) => format!("{m}: bit {bit} of byte {offset} of {name} flips", m = names.of(m)),
+        Damage::LostWrite => format!("{m}: a write to {name} at {offset} was lost", m = names.of(m)),
         Damage::MisplacedWrite { to } => {
-            format!("m{m}: a write to {name} at {offset} was misplaced to {to}")
+            format!("{m}: a write to {name} at {offset} was misplaced to {to}", m = names.of(m))
         }
     });
 }
@@ -151,7 +151,11 @@ pub fn damage_part(
     let Some((newest, last)) = files.last().cloned() else {
         // An earlier lost write may have erased the only block with data.
         let is_erased = machines[m].directory.damaged.iter().any(|name| name.starts_with(directory));
-        return if is_erased { Ok(()) } else { Err(format!("m{m} has no files in {directory}")) };
+        return if is_erased {
+            Ok(())
+        } else {
+            Err(format!("{m} has no files in {directory}", m = env.plan.names.of(m)))
+        };
     };
     let (file, offset, last) = match part {
         Part::Log => {

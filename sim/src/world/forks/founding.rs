@@ -101,7 +101,7 @@ impl World {
         let running = self.members_reached_by(m);
         let forked = self.forked(m);
         match forked.machine.start(seed, forked.clock, &running) {
-            Ok(()) => self.env.log(Some(m), Class::Fork, || format!("m{m} starts")),
+            Ok(()) => self.env.log(Some(m), Class::Fork, |names| format!("{m} starts", m = names.of(m))),
             Err(why) => self.record_stop(m, "refuses to start", &why),
         }
     }

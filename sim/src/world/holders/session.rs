@@ -25,8 +25,10 @@ const RETRY_NS: u64 = 100 * MS;
 
 /// All times are those of the client's own clock.
 pub struct Session {
-    holder: Holder,
-    lease: LeaseId,
+    pub holder: Holder,
+    pub lease: LeaseId,
+    /// The share by which the first pause between renewals is shorter.
+    pub renewal_shift: f64,
     pub stage: Stage,
     /// When it takes the next step towards the lock. `None`: it waits for the result of one.
     attempt_at_ns: Option<u64>,
@@ -73,10 +75,11 @@ struct Timer {
 }
 
 impl Session {
-    pub fn new(holder: Holder, lease: LeaseId) -> Session {
+    pub fn new(holder: Holder, lease: LeaseId, renewal_shift: f64) -> Session {
         Session {
             holder,
             lease,
+            renewal_shift,
             stage: Stage::WithoutLease,
             attempt_at_ns: Some(0),
             renew_at_ns: 0,
@@ -130,7 +133,10 @@ impl Session {
             (_, Some(Ok(Response::LeaseKeepAlive { ttl: ..=0, .. }))) => self.end(Ending::LeaseGone),
             (_, Some(Ok(Response::LeaseKeepAlive { ttl, .. }))) => {
                 let ttl_ns = ttl.unsigned_abs() * SECOND;
-                self.renew_at_ns = now_ns + ttl_ns / RENEWALS_PER_TTL;
+                let pause_ns = ttl_ns / RENEWALS_PER_TTL;
+                let shift_ns =
+                    if self.renew_at_ns == 0 { (pause_ns as f64 * self.renewal_shift) as u64 } else { 0 };
+                self.renew_at_ns = now_ns + pause_ns - shift_ns;
                 self.deadline_ns = now_ns + ttl_ns;
             }
             (_, Some(Ok(Response::Txn(txn)))) if !txn.succeeded => self.end(Ending::KeyGone),
@@ -205,6 +211,11 @@ impl Session {
 }
 
 impl Ending {
+    /// Whether the client has wanted to go on.
+    pub fn is_loss(self) -> bool {
+        !matches!(self, Ending::Unlocked | Ending::Killed)
+    }
+
     /// The rest of a sentence that begins with the client's name.
     pub fn text(self) -> &'static str {
         match self {

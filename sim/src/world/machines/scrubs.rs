@@ -67,7 +67,9 @@ impl Machines {
                     storage.layout.on_damaged(&damaged).expect("no segment was reclaimed meanwhile");
                 node.pass(FurtherInput::DamagedLog(through));
                 directory.has_received = true;
-                return env.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
+                return env.log(Some(m), Class::Disk, |names| {
+                    format!("{m} finds damage in {damaged}", m = names.of(m))
+                });
             }
         }
     }
@@ -104,7 +106,7 @@ impl Machines {
             process.node.pass(FurtherInput::DamagedCheckpoint(damaged.index));
         }
         for damaged in damaged {
-            env.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
+            env.log(Some(m), Class::Disk, |names| format!("{m} finds damage in {damaged}", m = names.of(m)));
         }
         Some(found)
     }

@@ -8,7 +8,7 @@ use holdfast_incident::{Incident, Missing, Observer};
 use super::Machines;
 use super::machine::Machine;
 use crate::plan::{MS, SECOND};
-use crate::world::boot::{config, name};
+use crate::world::boot::config;
 use crate::world::environment::Environment;
 
 /// One of so many runs has timelines even if nobody reads them, so that they are checked.
@@ -108,7 +108,9 @@ impl Machines {
     pub fn probe(&mut self, env: &Environment, m: usize) {
         let network = &env.plan.network;
         let sent_ns = env.clock.now_ns;
-        if network.slow_links.is_empty()
+        if (network.slow_links.is_empty()
+            && network.impairments.is_empty()
+            && self[m].timeline.probe_at_ns == 0)
             || self[m].timeline.observer.is_none()
             || sent_ns < self[m].timeline.probe_at_ns
         {
@@ -142,7 +144,7 @@ impl Machines {
                     Some(journal.ahead_ms),
                 ));
             } else {
-                missing.push(Missing::new(id.0, name(m), "does not respond".to_owned()));
+                missing.push(Missing::new(id.0, env.plan.names.of(m), "does not respond".to_owned()));
             }
         }
         Incident::new(true_ms(env), timelines, missing)

@@ -58,7 +58,8 @@ impl World {
     }
 
     pub(in crate::world) fn on_lone_outcome(&mut self, op: u32, outcome: &RequestOutcome) {
-        self.holders.iter_mut().for_each(|holder| holder.on_outcome(op, outcome));
+        let now_ns = self.env.clock.now_ns;
+        self.holders.iter_mut().for_each(|holder| holder.on_outcome(now_ns, op, outcome));
         self.on_request_outcome(op, outcome);
     }
 

@@ -17,8 +17,10 @@ impl Draft<'_> {
     pub(super) fn add_forks(&mut self) {
         let ForkRecord { starts, stops, splits, .. } = &self.output.forks;
         if let Some(split) = splits.iter().max_by_key(|split| split.span_ns.end - split.span_ns.start) {
-            let leaders =
-                describe::group(&MemberGroup::of(split.leaders.iter().copied().collect::<BTreeSet<_>>()));
+            let leaders = describe::group(
+                &self.output.plan.names,
+                &MemberGroup::of(split.leaders.iter().copied().collect::<BTreeSet<_>>()),
+            );
             let lasts = if split.span_ns.end >= self.output.history.end.at_ns {
                 "to the end".to_owned()
             } else {
@@ -38,7 +40,10 @@ impl Draft<'_> {
             };
             self.add_event(
                 at_ns,
-                &format!("m{} serves in a new cluster from revision {revision}{loss}", start.member),
+                &format!(
+                    "{} serves in a new cluster from revision {revision}{loss}",
+                    self.output.plan.names.of(start.member)
+                ),
             );
             self.allowed_by = Some(NEW_CLUSTER);
         }

@@ -125,10 +125,12 @@ impl Painter<'_> {
                 let status = &periods[0].value;
                 let span_ns = periods[0].span_ns.start..periods[periods.len() - 1].span_ns.end;
                 let (tone, label) = match status.role {
-                    Role::Leads => (Tone::Good, format!("{}, term {}", role_text(status), status.term)),
-                    Role::Follows(_) => (Tone::Plain, role_text(status)),
-                    Role::Leaderless => (Tone::Doubtful, role_text(status)),
-                    Role::Down => (Tone::Absent, role_text(status)),
+                    Role::Leads => {
+                        (Tone::Good, format!("{}, term {}", role_text(self.output, status), status.term))
+                    }
+                    Role::Follows(_) => (Tone::Plain, role_text(self.output, status)),
+                    Role::Leaderless => (Tone::Doubtful, role_text(self.output, status)),
+                    Role::Down => (Tone::Absent, role_text(self.output, status)),
                 };
                 self.bar(tone, span_ns, label).filter(|bar| !bar.span_ms.is_empty())
             });

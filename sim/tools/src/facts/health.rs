@@ -22,7 +22,7 @@ pub fn verdict_fact(period: &Period<(), VerdictView>) -> Fact {
 pub fn alarm_fact(output: &RunOutput, period: &Period<(MemberId, Alarm), ()>) -> Fact {
     let (id, alarm) = period.key;
     let number = output.history.ids.iter().position(|known| *known == id);
-    let member = number.map_or(format!("{id:x}"), |m| format!("m{m}"));
+    let member = number.map_or(format!("{id:x}"), |m| output.plan.names.of(m));
 
     Fact {
         span_ns: period.span_ns.clone(),

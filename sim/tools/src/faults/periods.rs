@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use holdfast_scenarios::{Action, FilterAction, MemberGroup, MemberRef, MessageFilter, links};
+use holdfast_scenarios::{Action, FilterAction, LinkFault, MemberGroup, MemberRef, MessageFilter, links};
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::recorded_plan::PerformedAction;
 
-use super::{describe, healed_as};
+use super::{describe, is_healed_by};
 
 pub struct FaultPeriod {
     pub action: Action,
@@ -18,11 +18,7 @@ pub struct FaultPeriod {
 pub fn periods(output: &RunOutput) -> Vec<FaultPeriod> {
     let mut all = Vec::new();
     let mut add = |action: Action, span_ns| {
-        all.extend(describe(&action, output.history.ids.len()).map(|text| FaultPeriod {
-            action,
-            text,
-            span_ns,
-        }));
+        all.extend(describe(&action, output).map(|text| FaultPeriod { action, text, span_ns }));
     };
 
     let done = output.performed.done.iter();
@@ -53,7 +49,7 @@ pub fn periods(output: &RunOutput) -> Vec<FaultPeriod> {
 
 fn is_lasting(action: &Action) -> bool {
     match action {
-        Action::Cut { .. } | Action::CutLinks(_) | Action::CutClients(_) => true,
+        Action::Cut { .. } | Action::Impair { .. } | Action::CutLinks(_) | Action::CutClients(_) => true,
         Action::SlowDisk { .. } | Action::FillDisk(_) => true,
         Action::Filter { filter, .. } => filter.count == u64::MAX,
         Action::Clock { rate, .. } => *rate != 1.0,
@@ -70,7 +66,7 @@ fn ends(output: &RunOutput, fault: &PerformedAction, later: &Action) -> bool {
         | (Action::Pause { .. }, Action::Crash { .. }) => fault.action.members() == later.members(),
         (Action::Clock { .. } | Action::WallClock { .. }, _) => false,
         (Action::SlowDisk { .. } | Action::Pause { .. }, Action::Heal(None)) => output.plan.is_like_lab(),
-        (action, Action::Heal(Some(name))) => healed_as(&fault.name, action) == Some(name),
+        (_, Action::Heal(Some(name))) => is_healed_by(fault, name),
         // `Wait` is the end of all faults.
         (action, Action::Heal(None) | Action::Wait) => is_lasting(action),
         _ => false,
@@ -85,6 +81,11 @@ impl FaultPeriod {
         };
         match &self.action {
             Action::CutLinks(links) => links.clone(),
+            Action::Impair { from, to, both, fault }
+                if *fault == LinkFault::CUT && self.action.holder_link().is_none() =>
+            {
+                links(&from.numbers(), &to.numbers(), *both)
+            }
             Action::Clog { from, to, .. } => vec![(from.number(), to.number())],
             Action::Filter {
                 action: FilterAction::Drop | FilterAction::Hold,
@@ -96,6 +97,10 @@ impl FaultPeriod {
 
     /// Whether it is mainly a fault of this member or holder. That of a partition is one of the smaller side.
     pub fn strikes(&self, victim: &MemberRef) -> bool {
+        if let Some(link) = self.action.holder_link() {
+            return matches!(victim, MemberRef::Named(name) if name == link.holder);
+        }
+
         let named = self.action.members();
         let count = |member: &MemberRef| named.iter().filter(|other| *other == member).count();
         match named.iter().map(count).max() {

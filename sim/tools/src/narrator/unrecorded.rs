@@ -21,7 +21,7 @@ pub fn sentences(output: &RunOutput) -> Vec<Sentence> {
         if let (Action::Call { to, call }, None) = (&step.action, step.op.or(step.fork_op)) {
             let text = format!(
                 "{} is down, so {} is not sent",
-                describe::member(to),
+                describe::member(&output.plan.names, to),
                 describe::request(&call.request)
             );
             add(step.at_ns, Topic::Fate, text);
@@ -33,18 +33,18 @@ pub fn sentences(output: &RunOutput) -> Vec<Sentence> {
             Action::Firewall { .. } | Action::DisturbFlush { .. } | Action::CrashAfter { .. }
         );
         if is_latent && !step.action.is_prepared_early() {
-            add(
-                step.at_ns,
-                Topic::Machine,
-                faults::describe(&step.action, history.ids.len()).expect("it is a fault"),
-            );
+            add(step.at_ns, Topic::Machine, faults::describe(&step.action, output).expect("it is a fault"));
         }
     }
 
     for (m, flush_faults) in output.flush_faults.iter().enumerate() {
         for (occurrence, fault) in flush_faults {
             if let FlushFault::Stall(lasts_ns @ LONG_NS..) = fault {
-                let text = format!("the disk of m{m} stalls for {:.3} s", *lasts_ns as f64 / 1e9);
+                let text = format!(
+                    "the disk of {m} stalls for {:.3} s",
+                    *lasts_ns as f64 / 1e9,
+                    m = output.plan.names.of(m)
+                );
                 add(occurrence.at_ns, Topic::Machine, text);
             }
         }
@@ -76,7 +76,8 @@ pub fn sentences(output: &RunOutput) -> Vec<Sentence> {
     for request in
         output.performed.steps.iter().filter_map(|step| Some(&output.forks.requests[step.fork_op?]))
     {
-        let asked = format!("at m{}, `{}`", request.member, describe::request(&request.request));
+        let asked =
+            format!("at {}, `{}`", output.plan.names.of(request.member), describe::request(&request.request));
         match &request.outcome {
             Some((at_ns, outcome)) => {
                 add(*at_ns, Topic::Request, format!("{asked} {}", describe::outcome(outcome)))
@@ -93,7 +94,8 @@ fn holder_events(output: &RunOutput, record: &HolderRecord) -> Vec<(u64, String)
     let holder = &record.holder;
     let [name, lock] = [&holder.name, &holder.lock].map(|text| printable(text));
     let lease = format!("lease {:x} of {} s", record.lease.0, holder.ttl_s);
-    let mut events = vec![(record.started_ns, format!("{name} asks for `{lock}`, with {lease}"))];
+    let again = if record.restart_count > 0 { " starts again, and" } else { "" };
+    let mut events = vec![(record.started_ns, format!("{name}{again} asks for `{lock}`, with {lease}"))];
 
     let fence = if holder.is_fenced { "with" } else { "without" };
     let work = format!("writes every {}, {fence} a fence", faults::duration(holder.writes_ns));
