@@ -34,6 +34,8 @@ mod refresh;
 pub mod revert;
 pub mod role;
 pub mod snapshot;
+#[doc(hidden)]
+pub mod split;
 pub mod top;
 pub mod txn;
 pub mod user;

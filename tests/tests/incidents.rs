@@ -14,6 +14,8 @@ use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::process::{Program, Server, Signal, built, built_simulator, run_ctl};
 use holdfast_tests::wait::{block_until, until_logged};
 
+pub use self::breaks::force;
+
 /// Runs a program. Returns its exit code, and its output and errors with single spaces.
 fn run(program: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().expect("it was built");

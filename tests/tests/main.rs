@@ -65,6 +65,7 @@ mod ring2;
 mod ring3;
 mod secrets;
 mod snapshot;
+mod split;
 mod srv;
 mod start_scripts;
 mod tcp_gateway;

@@ -154,6 +154,10 @@ pub async fn config(parsed: &ParsedArgs) -> Result<Config, Exit> {
 /// Refuses a flag that is also set in the environment. Unknown variables are listed in one warning, without their
 /// values, which may be passwords.
 fn check_environment(parsed: &ParsedArgs) -> Result<(), Exit> {
+    if parsed.path.root().variables.is_none() {
+        return Ok(());
+    }
+
     let is_watch = parsed.path.specs.get(1).is_some_and(|spec| spec.name() == "watch");
     let mut names: Vec<String> =
         std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned()).collect();

@@ -5,7 +5,7 @@ use super::spec::{Group, Spec};
 use crate::command::{
     alarm, audit, auth, blame, check, client, cluster, compaction, completion, console, defrag, del, diff,
     downgrade, elect, endpoint, get, history, incident, journal, lease, lock, make_mirror, member,
-    move_leader, put, revert, role, snapshot, top, txn, user, version, watch, why,
+    move_leader, put, revert, role, snapshot, split, top, txn, user, version, watch, why,
 };
 
 pub static ROOT: Spec = Spec {
@@ -52,6 +52,7 @@ const COMMANDS: &[&Spec] = &[
     &top::SPEC,
     &client::SPEC,
     &why::SPEC,
+    &split::SPEC,
     &incident::SPEC,
     &console::SPEC,
     &OPTIONS,

@@ -32,12 +32,12 @@ const BEFORE: Flag<String> =
 
 pub static SPEC: Spec = Spec::holder(
     "why <subcommand>",
-    "Explains why the leader was lost, a lease has ended, or a key is gone",
-    &[&LEADER, &LEASE, &KEY],
+    "Explains why the leader was lost, a lease has ended, a key is gone, or the cluster has split",
+    &[&LEADER, &LEASE, &KEY, &super::split::WHY],
 )
 .extension()
 .long(
-    "Explains why the leader was lost, a lease has ended, or a key is gone.
+    "Explains why the leader was lost, a lease has ended, a key is gone, or the cluster has split.
 
 The answer comes from the timelines of all members that respond, and says what is unknown without the others.
 Only Holdfast servers have a timeline. With authentication, these commands need the role root.

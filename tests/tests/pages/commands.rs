@@ -292,6 +292,11 @@ fn incidents_prints_what_it_shows() {
 }
 
 #[test]
+fn split_brain_prints_what_it_shows() {
+    Page::new("operate/split-brain.md").after("operate/clustering.md", 1).check();
+}
+
+#[test]
 fn tuning_prints_what_it_shows() {
     Page::new("operate/tuning.md").check();
 }

@@ -14,6 +14,7 @@ mod rescue;
 mod snapshot;
 mod snapshot_file;
 mod snapshot_restore;
+mod split;
 mod table;
 mod to_etcd;
 

@@ -8,7 +8,7 @@ use holdfast_ctl::cli::spec::Flag;
 use holdfast_ctl::exit::Exit;
 use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
-use holdfast_server::disk::rescue::StoppedMember;
+use holdfast_server::disk::rescue::{Report, StoppedMember};
 
 pub const SKIP_HASH_CHECK: Flag<bool> = Flag::bool(
     "skip-hash-check",
@@ -35,20 +35,26 @@ pub fn snapshot_of(path: &Path, parsed: &ParsedArgs) -> Result<Option<Vec<u8>>, 
     for line in rescued.report.lines() {
         print_error_line(&line);
     }
-    if let Some(damage) = rescued.report.damage.first()
+    check_damage(&rescued.report, parsed)?;
+    Ok(Some(rescued.into_snapshot()))
+}
+
+/// Errors: the directory is damaged, and the user has not accepted that.
+pub fn check_damage(report: &Report, parsed: &ParsedArgs) -> Result<(), Exit> {
+    if let Some(damage) = report.damage.first()
         && !parsed.get(SKIP_HASH_CHECK)
     {
         return Err(Exit::error(format!(
             "the data directory is damaged: {damage}; use another member or a backup, or accept the data up to \
              revision {} with --skip-hash-check",
-            rescued.report.revision
+            report.revision
         )));
     }
-    Ok(Some(rescued.into_snapshot()))
+    Ok(())
 }
 
 /// Finds the member for `DIR`, for `DIR/member`, and for `DIR/member/snap/db`, the file that etcd's guides name.
-fn find_member(path: &Path, log: Option<&Path>) -> Option<StoppedMember> {
+pub fn find_member(path: &Path, log: Option<&Path>) -> Option<StoppedMember> {
     if path.ends_with("snap/db") {
         return StoppedMember::find(path.ancestors().nth(2)?, log).filter(|_| !has_history(path));
     }

@@ -7,7 +7,7 @@ use holdfast_ctl::cli::table::{HELP, OPTIONS};
 use holdfast_ctl::command::completion;
 use holdfast_ctl::output::print;
 
-use crate::{accept_loss, directory, hashkv, incident, snapshot, to_etcd};
+use crate::{accept_loss, directory, hashkv, incident, snapshot, split, to_etcd};
 
 /// The output of `version`, which is that of etcdutl, because scripts read it.
 const VERSION_LINES: &[u8] = b"etcdutl version: 3.7.4\nAPI version: 3.7\n";
@@ -32,6 +32,8 @@ const COMMANDS: &[&Spec] = &[
     &hashkv::SPEC,
     &directory::MIGRATE,
     &incident::SPEC,
+    &split::WHY,
+    &split::SPEC,
     &accept_loss::SPEC,
     &to_etcd::SPEC,
     &VERSION,

@@ -1,0 +1,137 @@
+//! Finds the two sides among endpoints and directories, and reads what differs between them.
+
+use holdfast_api::proto::holdfast::v1::Stamp;
+use holdfast_client::Client;
+use tokio::{join, try_join};
+
+use super::accounts;
+use super::comparison::Comparison;
+use super::log::{Change, Log};
+use super::origin::Origin;
+use super::running;
+use super::source::Source;
+use super::stopped::{self, Directory};
+use crate::cli::globals::Timeouts;
+use crate::cli::parsed_args::ParsedArgs;
+use crate::command::cluster::Observer;
+use crate::command::cluster::split::Side;
+use crate::exit::Exit;
+
+pub enum Found {
+    /// The description of the only history.
+    One(String),
+    Two(Box<[Source; 2]>),
+}
+
+/// Two sides that have been compared.
+pub struct Pair {
+    pub sources: [Source; 2],
+    pub logs: [Log; 2],
+    pub comparison: Comparison,
+    /// The time of the last change that both sides have.
+    pub shared_ms: Option<i64>,
+    pub origin: Option<Origin>,
+}
+
+/// Errors: there are more than two sides, or one of them refuses the user.
+pub async fn find(
+    parsed: &ParsedArgs,
+    client: Option<Client>,
+    directories: Vec<Directory>,
+) -> Result<Found, Exit> {
+    let timeouts = Timeouts::of(parsed);
+    let stopped = stopped::sources(directories);
+    let mut sides = match &client {
+        Some(client) => Observer::new(client.clone(), timeouts).histories().await?,
+        None => Vec::new(),
+    };
+
+    // A side that was only found in a list of members counts if the user has named no second one.
+    if stopped.len() + sides.iter().filter(|side| side.is_given()).count() > 1 {
+        sides.retain(Side::is_given);
+    }
+    let descriptions =
+        sides.iter().map(Side::describe).chain(stopped.iter().map(|it| it.description.clone()));
+    match &descriptions.collect::<Vec<_>>()[..] {
+        [only] => return Ok(Found::One(only.clone())),
+        [_, _] => {}
+        all => {
+            return Err(Exit::error(format!(
+                "there are {} histories: {}; name the endpoints or directories of two at a time",
+                all.len(),
+                all.join("; ")
+            )));
+        }
+    }
+
+    let mut sources = Vec::new();
+    if let Some(client) = &client {
+        for side in &sides {
+            sources.push(running::source(side, client, timeouts.call).await?);
+        }
+    }
+    sources.extend(stopped);
+    Ok(Found::Two(sources.try_into().ok().expect("there are two descriptions")))
+}
+
+impl Pair {
+    pub async fn compare(sources: [Source; 2]) -> Result<Pair, Exit> {
+        let logs: [Log; 2] = try_join!(sources[0].log(), sources[1].log())?.into();
+        let comparison = Comparison::of(&logs);
+
+        // A restored side has no stamps from before its backup.
+        let mut shared_ms = None;
+        for (source, log) in sources.iter().zip(&logs) {
+            let last: Vec<&Change> = log.until(comparison.shared_revision).last().into_iter().collect();
+            let stamps = source.stamps(&last).await.unwrap_or_default();
+            shared_ms = shared_ms.max(stamps.first().map(|stamp| stamp.unix_ms).filter(|ms| *ms != 0));
+        }
+
+        let origin = Origin::find(&sources, shared_ms);
+        let mut pair = Pair { sources, logs, comparison, shared_ms, origin };
+        pair.settle_doubts(0).await;
+        pair.settle_doubts(1).await;
+        Ok(pair)
+    }
+
+    /// A key that a side has created after the start of the split is its own, whatever a compaction hides.
+    async fn settle_doubts(&mut self, side: usize) {
+        let Some(origin) = &self.origin else { return };
+        let differences = &mut self.comparison.differences;
+        let doubtful = differences.iter().filter(|it| it.is_doubtful).filter_map(|it| it.last[side].as_ref());
+        let doubtful: Vec<&Change> = doubtful.collect();
+
+        // Without stamps, the doubts remain.
+        let stamps = self.sources[side].stamps(&doubtful).await.unwrap_or_default();
+        let is_later = |(_, stamp): &(&&Change, &Stamp)| stamp.unix_ms >= origin.at_ms;
+        let first_own =
+            doubtful.iter().zip(&stamps).filter(is_later).map(|(change, _)| change.revision).min();
+
+        let Some(first_own) = first_own else { return };
+        for difference in differences {
+            let put = difference.last[side].as_ref().and_then(|change| change.put);
+            difference.is_doubtful &= put.is_none_or(|put| put.create_revision < first_own);
+        }
+    }
+
+    /// A sentence for each difference of users and roles, or why they are unknown. `names`: what the sides are called.
+    pub async fn account_differences(&self, names: [&str; 2]) -> Result<Vec<String>, String> {
+        match join!(self.sources[0].accounts(), self.sources[1].accounts()) {
+            (Ok(first), Ok(second)) => Ok(accounts::differences(&[first, second], names)),
+            (Err(error), _) | (_, Err(error)) => Err(format!(
+                "Users and roles were not compared, which needs a leader on each side and the role root: {}.",
+                error.text.unwrap_or_default()
+            )),
+        }
+    }
+
+    /// Sentences about what the comparison may lack.
+    pub fn doubts(&self) -> Vec<String> {
+        let compacted = (!self.comparison.is_exact).then(|| {
+            "A compaction has removed the changes around the fork, so the keys were compared. Writes that were \
+             overwritten or deleted before it are missing, and some listed ones may be from before the fork."
+                .to_owned()
+        });
+        compacted.into_iter().chain(self.sources.iter().flat_map(|source| source.doubts.clone())).collect()
+    }
+}

@@ -1,0 +1,218 @@
+//! `why split`, `split save` and `split apply` lead from a real split brain back to one cluster.
+
+mod load;
+
+use std::path::Path;
+use std::process::Command;
+
+use holdfast_tests::cluster::{ProcessCluster, status};
+use holdfast_tests::process::{Program, Server, built, clear_settings};
+use holdfast_tests::wait::{CTL_TIMEOUTS, until};
+use serde_json::{Value, json};
+
+/// Runs a program. Returns its output, or its errors if it fails.
+fn try_run(program: &str, arguments: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(built(program));
+    clear_settings(&mut command);
+    let output = command.args(arguments).output().expect("it was built");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn try_ctl(servers: &[&Server], arguments: &[&str]) -> Result<String, String> {
+    let endpoints: Vec<String> = servers.iter().map(|server| server.endpoint()).collect();
+    try_run("holdfastctl", &[&["--endpoints", &endpoints.join(",")], &CTL_TIMEOUTS[..], arguments].concat())
+}
+
+fn ctl(servers: &[&Server], arguments: &[&str]) -> String {
+    try_ctl(servers, arguments).unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
+}
+
+fn ctl_json(servers: &[&Server], arguments: &[&str]) -> Value {
+    serde_json::from_str(&ctl(servers, &[arguments, &["-w", "json"]].concat())).expect("it prints JSON")
+}
+
+fn utl(arguments: &[&str]) -> String {
+    try_run("holdfastutl", arguments).unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
+}
+
+fn text(path: &Path) -> String {
+    path.to_str().expect("the scratch directory has a plain name").to_owned()
+}
+
+/// Makes writes such as `k=v`, and `k` for a deletion.
+fn write(server: &Server, writes: &str) {
+    for write in writes.split(' ') {
+        match write.split_once('=') {
+            Some((key, value)) => ctl(&[server], &["put", key, value]),
+            None => ctl(&[server], &["del", write]),
+        };
+    }
+}
+
+fn contents(server: &Server) -> String {
+    let all = ctl(&[server], &["get", "", "--prefix"]);
+    all.lines().collect::<Vec<_>>().chunks(2).map(|pair| pair.join("=")).collect::<Vec<_>>().join(" ")
+}
+
+fn keys(list: &Value) -> Vec<&str> {
+    list.as_array().expect("a list").iter().map(|it| it["key"].as_str().expect("a key")).collect()
+}
+
+/// The side of an answer that has this endpoint or directory.
+fn side<'a>(answer: &'a Value, place: &str) -> &'a Value {
+    let has_place = |side: &&Value| side["places"].as_array().is_some_and(|all| all.contains(&json!(place)));
+    answer["sides"].as_array().expect("a list").iter().find(has_place).expect("one side has the place")
+}
+
+/// A member with the keys `a`, `b` and `c`, and a second cluster from its backup.
+fn restored_pair(scratch: &Path, restore_flags: &[&str]) -> (Server, Server) {
+    let original = Server::start(Program::holdfast(), scratch, &["--bcrypt-cost=4"]);
+    write(&original, "a=0 b=0 c=0");
+    let backup = text(&scratch.join("backup.db"));
+    ctl(&[&original], &["snapshot", "save", &backup]);
+
+    let mut copy = Server::new(Program::holdfast(), &scratch.join("copy"), "copy");
+    let (directory, url) = (text(copy.directory()), copy.peer_url());
+    let cluster = format!("--initial-cluster=copy={url}");
+    let flags = ["--data-dir", &directory, "--name=copy", &cluster, "--initial-advertise-peer-urls", &url];
+    utl(&[&["snapshot", "restore", &backup], &flags[..], restore_flags].concat());
+    copy.set_flags(&["--bcrypt-cost=4"]);
+    copy.spawn();
+    copy.wait_ready();
+    (original, copy)
+}
+
+#[test]
+fn writes_that_a_restore_has_lost_are_applied_once() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &["--bump-revision=1000000000", "--mark-compacted"]);
+    write(&old, "a=old b d=old e=old f=old");
+    write(&new, "a=new");
+    ctl(&[&old], &["role", "add", "reader"]);
+
+    let answer = ctl_json(&[&old, &new], &["why", "split"]);
+    assert_eq!(
+        (&answer["causes"], &answer["fork"]["revision"]),
+        (&json!(["restore"]), &json!(4)),
+        "{answer}"
+    );
+    assert_eq!(keys(&answer["conflicts"]), ["a"]);
+    assert!(answer["users_and_roles"].to_string().contains("reader"), "{answer}");
+
+    let file = text(&scratch.path().join("changes"));
+    let save = ["split", "save", &file, "--from", &old.endpoint()];
+    ctl(&[&old, &new], &save);
+    let apply = ["split", "apply", &file];
+    for (refused, why) in [
+        (try_ctl(&[&old, &new], &save), "exists"),
+        (try_ctl(&[&old], &apply), "but this cluster"),
+        (try_ctl(&[&old, &new], &apply), "belong to 2 histories"),
+    ] {
+        assert!(refused.as_ref().is_err_and(|error| error.contains(why)), "{refused:?}");
+    }
+
+    let whole = std::fs::read_to_string(&file).expect("it was saved");
+    let damaged = text(&scratch.path().join("damaged"));
+    for (bytes, why) in [
+        (&whole[..whole.len() - 9], "incomplete"),
+        (&whole.replace("\"old\"", "\"odd\""), "checksum"),
+        ("", "not a file of"),
+    ] {
+        std::fs::write(&damaged, bytes).expect("scratch is writable");
+        let refused = try_ctl(&[&new], &["split", "apply", &damaged]);
+        assert!(refused.as_ref().is_err_and(|error| error.contains(why)), "{refused:?}");
+    }
+    ctl(&[&new], &["split", "apply", &file, "--dry-run"]);
+    assert_eq!(contents(&new), "a=new b=0 c=0");
+
+    write(&new, "f=later f");
+    assert_eq!(keys(&ctl_json(&[&new], &apply)["left_out"]), ["a", "f"]);
+    assert_eq!(contents(&new), "a=new c=0 d=old e=old");
+
+    // Not even --overwrite repeats a change that clients have replaced since.
+    write(&new, "b=later d e=later");
+    assert_eq!(keys(&ctl_json(&[&new], &apply)["applied_before"]), ["b", "d", "e"]);
+    ctl(&[&new], &["split", "apply", &file, "--overwrite"]);
+    assert_eq!(contents(&new), "a=old b=later c=0 e=later f=old");
+}
+
+#[test]
+fn compacted_side_is_compared_by_its_keys_whether_it_runs_or_not() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (mut old, mut new) = restored_pair(scratch.path(), &[]);
+    write(&old, "b=old d=old");
+    write(&new, "a b=new e=new f=new");
+    ctl(&[&new], &["compaction", "8"]);
+
+    let check = |answer: &Value, place: &str| {
+        assert_eq!(answer["fork"]["is_exact"], false, "{answer}");
+        assert!(answer["not_known"].to_string().contains("the keys were compared"), "{answer}");
+        assert_eq!(keys(&answer["conflicts"]), ["b"], "{answer}");
+        let writes = &side(answer, place)["writes"];
+        assert_eq!(keys(writes), ["a", "b", "e", "f"]);
+        assert!(writes[1]["time"].is_string() && writes[1]["author"]["address"].is_string(), "{answer}");
+    };
+    check(&ctl_json(&[&old, &new], &["why", "split"]), &new.endpoint());
+
+    new.terminate();
+    old.terminate();
+    let (staying, going) = (text(old.directory()), text(new.directory()));
+    let answer = utl(&["why", "split", &staying, &going, "-w", "json"]);
+    check(&serde_json::from_str(&answer).expect("it prints JSON"), &going);
+
+    let file = text(&scratch.path().join("changes"));
+    utl(&["split", "save", &file, &staying, &going, "--from", &going]);
+    old.spawn();
+    old.wait_ready();
+    ctl(&[&old], &["split", "apply", &file]);
+    assert_eq!(contents(&old), "b=old c=0 d=old e=new f=new");
+}
+
+#[test]
+fn new_start_is_explained_to_root() {
+    let scratch = [(); 2].map(|()| tempfile::tempdir().expect("a scratch directory"));
+    let [old, new] =
+        scratch.each_ref().map(|it| Server::start(Program::holdfast(), it.path(), &["--bcrypt-cost=4"]));
+    for (server, value) in [(&old, "old"), (&new, "new")] {
+        ctl(&[server], &["user", "add", "root:secret"]);
+        ctl(&[server], &["user", "add", "ann:secret"]);
+        ctl(&[server], &["auth", "enable"]);
+        ctl(&[server], &["put", "k\x1b[2J", value, "--user=root:secret"]);
+    }
+
+    let answer = ctl(&[&old, &new], &["why", "split", "--user=root:secret"]);
+    for part in
+        ["no write in common", "as a new cluster", "Keys in conflict: 1", r#""k\x1b[2J" ("#, "user \"root\""]
+    {
+        assert!(answer.contains(part), "{answer}");
+    }
+    let refused = try_ctl(&[&old, &new], &["why", "split", "--user=ann:secret"]);
+    assert!(refused.as_ref().is_err_and(|error| error.contains("permission denied")), "{refused:?}");
+    assert!(ctl(&[&old], &["why", "split", "--user=root:secret"]).starts_with("No split brain"));
+}
+
+#[tokio::test]
+async fn side_without_a_leader_is_compared() {
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    write(&cluster.members[2], "a=0");
+    cluster.members[2].terminate();
+    cluster.members[0].wait_ready();
+    write(&cluster.members[0], "a=old");
+    cluster.members[1].kill();
+    until("the member knows no leader", async || {
+        status(&cluster.members[0].endpoint()).await.expect("it runs").leader == 0
+    })
+    .await;
+
+    let [old, _, forced] = &mut cluster.members[..] else { unreachable!("there are three members") };
+    forced.set_flags(&["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"]);
+    forced.spawn();
+    forced.wait_ready();
+    write(forced, "a=new");
+
+    let answer = ctl_json(&[old, forced], &["why", "split"]);
+    assert_eq!(keys(&answer["conflicts"]), ["a"], "{answer}");
+    assert!(side(&answer, &old.endpoint())["writes"][0]["time"].is_string(), "{answer}");
+    assert!(answer["not_known"].to_string().contains("has reached no majority"), "{answer}");
+}
