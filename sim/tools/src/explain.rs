@@ -13,6 +13,7 @@ pub use events::{Bound, Window};
 use holdfast_incident::page::{escape, lanes};
 use holdfast_sim::run::Failure;
 use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::holders::HolderRecord;
 use tables::Tables;
 
 use crate::answer::Answer;
@@ -86,7 +87,11 @@ impl Subject<'_> {
             Some(failure) => failure.to_string(),
             None => format!("all checks passed\n run      {}\n replay   {}", self.about, self.replay),
         };
-        let names = record.members.iter().enumerate().map(|(m, id)| format!("m{m} {id:x}"));
+        let names = record
+            .members
+            .iter()
+            .enumerate()
+            .map(|(m, id)| format!("{} {id:x}", self.output.plan.names.of(m)));
         failure.push_str(&format!("\n members  {}", names.collect::<Vec<_>>().join("  ")));
         if !self.output.forks.starts.is_empty() {
             failure.push_str(
@@ -112,6 +117,18 @@ impl Subject<'_> {
         });
         Ok(Page { html, answer, picture: picture.file(), events, of })
     }
+}
+
+/// The records of each holder, in the order of their starts. One that restarts has several.
+fn holders_by_name(output: &RunOutput) -> Vec<Vec<&HolderRecord>> {
+    let mut holders: Vec<Vec<&HolderRecord>> = Vec::new();
+    for record in &output.holders {
+        match holders.iter_mut().find(|records| records[0].holder.name == record.holder.name) {
+            Some(records) => records.push(record),
+            None => holders.push(vec![record]),
+        }
+    }
+    holders
 }
 
 /// The first sentence and the cause are bold.

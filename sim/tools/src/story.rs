@@ -66,10 +66,10 @@ pub fn lines(output: &RunOutput) -> Vec<Line> {
     });
 
     let mut lines = Vec::new();
-    for group in sentences.chunk_by(is_same_crash) {
+    for group in sentences.chunk_by(|one, next| is_same_crash(output, one, next)) {
         let at_ns = group[0].at.at_ns;
         if group.len() > 1 && group.len() == history.ids.len() {
-            lines.push(Line::new(at_ns, format!("every member {}", without_name(&group[0]))));
+            lines.push(Line::new(at_ns, format!("every member {}", without_name(output, &group[0]))));
         } else {
             lines.extend(
                 group.iter().map(|sentence| Line::new(at_ns, with_names(output, sentence.text.clone()))),
@@ -80,10 +80,15 @@ pub fn lines(output: &RunOutput) -> Vec<Line> {
 }
 
 /// Whether two members crash at once and in the same way.
-fn is_same_crash(one: &Sentence, next: &Sentence) -> bool {
-    one.topic == Topic::Crash && one.at.at_ns == next.at.at_ns && without_name(one) == without_name(next)
+fn is_same_crash(output: &RunOutput, one: &Sentence, next: &Sentence) -> bool {
+    one.topic == Topic::Crash
+        && one.at.at_ns == next.at.at_ns
+        && without_name(output, one) == without_name(output, next)
 }
 
-fn without_name(sentence: &Sentence) -> &str {
-    sentence.text.split_once(' ').map_or(&sentence.text, |(_, rest)| rest)
+/// A name may contain spaces, and begin with another name.
+fn without_name<'a>(output: &RunOutput, sentence: &'a Sentence) -> &'a str {
+    let prefixes = (0..output.history.ids.len()).map(|m| output.plan.names.of(m) + " ");
+    let rests = prefixes.filter_map(|prefix| sentence.text.strip_prefix(&prefix));
+    rests.min_by_key(|rest| rest.len()).unwrap_or(&sentence.text)
 }

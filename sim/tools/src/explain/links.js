@@ -4,7 +4,7 @@
  * @typedef {[from: number, until: number]} Span
  * @typedef { {span: Span, label: string, tone: string, leader?: number | null, isForked?: boolean} } State
  * @typedef { {name: string, states: State[], pauses: Span[], endpoints?: number[]} } Party a holder has endpoints
- * @typedef { {span: Span, links: [from: number, to: number][], impairment?: string} } Trouble by default a cut
+ * @typedef { {span: Span, links: [from: number, to: number][], impairment: string | null} } Trouble null is a cut
  * @typedef { {number: number, party: Party, x: number, y: number} } Place
  * @typedef {Place & {state: State, isPaused: boolean}} Box
  * @typedef { {kind: "open" | "cut" | "one-way" | "impaired", from: Box, to: Box, text: string} } Link

@@ -3,12 +3,15 @@
 use std::ops::Range;
 
 use holdfast_incident::words::printable;
-use holdfast_scenarios::{Action, HolderFault, MemberGroup, MemberRef};
+use holdfast_scenarios::{Action, LinkFault, MemberGroup, MemberRef, links};
 use holdfast_sim::record::views::{MemberViews, Role};
 use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::holders::HolderRecord;
 use serde_json::{Value, json};
 
+use super::holders_by_name;
 use crate::facts::{HolderStage, holder_stages};
+use crate::faults::duration;
 use crate::faults::periods::{FaultPeriod, periods};
 
 /// More holders would crowd the picture.
@@ -19,24 +22,17 @@ struct Parties<'a> {
     output: &'a RunOutput,
     faults: Vec<FaultPeriod>,
     member_count: usize,
-    holders: Vec<&'a str>,
+    holders: Vec<Vec<&'a HolderRecord>>,
 }
-
-/// A sender and a receiver.
-type Link = (usize, usize);
 
 pub fn write(output: &RunOutput) -> Value {
     let views = output.record.as_ref().map_or(&[][..], |record| &record.views);
-    let mut holders = Vec::new();
-    for record in &output.holders {
-        if holders.len() < HOLDERS_MAX && !holders.contains(&record.holder.name.as_str()) {
-            holders.push(record.holder.name.as_str());
-        }
-    }
+    let mut holders = holders_by_name(output);
+    holders.truncate(HOLDERS_MAX);
     let parties = Parties { output, faults: periods(output), member_count: views.len(), holders };
 
     let members = views.iter().enumerate().map(|(m, views)| parties.member(m, views));
-    let holders = parties.holders.iter().map(|name| parties.holder(name));
+    let holders = parties.holders.iter().map(|records| parties.holder(records));
     let troubles = parties.faults.iter().filter_map(|fault| parties.trouble(fault));
     json!({ "parties": members.chain(holders).collect::<Value>(), "troubles": troubles.collect::<Value>() })
 }
@@ -62,17 +58,16 @@ impl Parties<'_> {
             json!({ "span": span, "label": label, "tone": tone, "leader": leader, "isForked": status.is_forked })
         });
         json!({
-            "name": format!("m{m}"),
+            "name": self.output.plan.names.of(m),
             "states": states.collect::<Value>(),
             "pauses": self.pauses(&MemberRef::Number(m)),
         })
     }
 
-    /// A holder that restarts has several records.
-    fn holder(&self, name: &str) -> Value {
-        let records = || self.output.holders.iter().filter(|record| record.holder.name == name);
+    fn holder(&self, records: &[&HolderRecord]) -> Value {
+        let holder = &records[0].holder;
         let states =
-            records().flat_map(|record| holder_stages(self.output, record)).map(|(span_ns, stage)| {
+            records.iter().flat_map(|record| holder_stages(self.output, record)).map(|(span_ns, stage)| {
                 let (label, tone) = match stage {
                     HolderStage::Waits => ("waits", "follows"),
                     HolderStage::Holds => ("holds", "leads"),
@@ -81,10 +76,10 @@ impl Parties<'_> {
                 json!({ "span": self.span(&span_ns), "label": label, "tone": tone })
             });
         json!({
-            "name": printable(name),
+            "name": printable(&holder.name),
             "states": states.collect::<Value>(),
-            "pauses": self.pauses(&MemberRef::Named(name.to_owned())),
-            "endpoints": records().next().map(|record| self.numbers(&record.holder.to)),
+            "pauses": self.pauses(&MemberRef::Named(holder.name.clone())),
+            "endpoints": self.numbers(&holder.to),
         })
     }
 
@@ -96,24 +91,28 @@ impl Parties<'_> {
     }
 
     /// `None`: it is no fault of links.
-    fn trouble(&self, fault: &FaultPeriod) -> Option<Value> {
-        let links = self.cut_links(fault);
-        (!links.is_empty()).then(|| json!({ "span": self.span(&fault.span_ns), "links": links }))
-    }
-
-    fn cut_links(&self, fault: &FaultPeriod) -> Vec<Link> {
-        let holders = self.member_count..self.member_count + self.holders.len();
-        match (&fault.action, fault.action.as_holder_fault()) {
-            (_, Some((name, HolderFault::Isolate))) => {
-                both_ways(self.holder_number(name).as_slice(), &self.numbers(&MemberGroup::All))
+    fn trouble(&self, period: &FaultPeriod) -> Option<Value> {
+        let between = |from, to, both| links(&self.numbers(from), &self.numbers(to), both);
+        let (links, fault) = match &period.action {
+            Action::Cut { from, to, both } => (between(from, to, *both), LinkFault::CUT),
+            Action::Impair { from, to, both, fault } => (between(from, to, *both), *fault),
+            Action::CutClients(members) => {
+                let holders = Vec::from_iter(self.member_count..self.member_count + self.holders.len());
+                (links(&holders, &self.numbers(members), true), LinkFault::CUT)
             }
-            (Action::CutClients(members), _) => both_ways(&Vec::from_iter(holders), &self.numbers(members)),
-            _ => fault.blocked_links(self.member_count),
-        }
+            _ => (period.blocked_links(self.member_count), LinkFault::CUT),
+        };
+
+        let impairment = (fault != LinkFault::CUT).then(|| match fault {
+            LinkFault::Loss(share) => format!("a loss of {} %", (share * 100.0) as f32),
+            LinkFault::Delay(adds_ns) => format!("a delay of {}", duration(adds_ns)),
+        });
+        (!links.is_empty())
+            .then(|| json!({ "span": self.span(&period.span_ns), "links": links, "impairment": impairment }))
     }
 
     fn holder_number(&self, name: &str) -> Option<usize> {
-        Some(self.member_count + self.holders.iter().position(|holder| *holder == name)?)
+        Some(self.member_count + self.holders.iter().position(|records| records[0].holder.name == name)?)
     }
 
     fn numbers(&self, group: &MemberGroup) -> Vec<usize> {
@@ -125,8 +124,4 @@ impl Parties<'_> {
         };
         parties.iter().filter_map(number).collect()
     }
-}
-
-fn both_ways(ones: &[usize], others: &[usize]) -> Vec<Link> {
-    holdfast_scenarios::links(ones, others, true)
 }

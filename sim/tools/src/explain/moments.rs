@@ -12,8 +12,12 @@ use crate::story;
 pub fn write(output: &RunOutput, picture: &Picture, opens_at_ns: u64) -> Value {
     let facts = Facts::of(output);
     let mut writer = Writer { texts: Texts::default(), never_ns: output.history.end.at_ns + 1 };
-    let members: Value =
-        facts.members.iter().enumerate().map(|(m, member)| writer.member(m, member)).collect();
+    let members: Value = facts
+        .members
+        .iter()
+        .enumerate()
+        .map(|(m, member)| writer.member(&output.plan.names.of(m), member))
+        .collect();
     let story: Value =
         story::folded_lines(output).iter().map(|line| json!([line.at_ns, line.text, line.is_fold])).collect();
     let [from_ns, until_ns] = [picture.span_ms.start, picture.span_ms.end]
@@ -39,10 +43,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn member(&mut self, m: usize, member: &MemberFacts) -> Value {
+    fn member(&mut self, name: &str, member: &MemberFacts) -> Value {
         let log: Value = member.log.iter().map(|entry| self.entry(entry)).collect();
         let sections = member.sections().map(|(_, facts)| self.facts(facts));
-        json!({ "name": format!("m{m}"), "sections": sections, "log": log })
+        json!({ "name": name, "sections": sections, "log": log })
     }
 
     fn facts(&mut self, facts: &[Fact]) -> Value {

@@ -15,6 +15,7 @@ use holdfast_sim::record::views::{MemberViews, ONGOING, Role};
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::holders::HolderRecord;
 
+use super::holders_by_name;
 use crate::answer::Answer;
 use crate::facts::{HolderStage, holder_stages, role_text};
 use crate::faults::periods::{FaultPeriod, periods};
@@ -26,6 +27,7 @@ const FAULT_ROWS_MAX: usize = 2;
 const REQUEST_ROWS_MAX: usize = 4;
 const REQUESTS_MAX: usize = 200;
 const LEASES_MAX: usize = 4;
+const LEASE_ROWS: usize = 2;
 
 /// The picture goes on for this part of its time, so that the last events have room for their labels.
 const MARGIN_PER_SPAN: u64 = 6;
@@ -61,7 +63,7 @@ pub fn picture(output: &RunOutput, answer: &Answer, span_ns: Range<u64>) -> Pict
     for (m, views) in output.record.iter().flat_map(|record| &record.views).enumerate() {
         painter.add_member(m, views);
     }
-    output.holders.iter().for_each(|holder| painter.add_holder(holder));
+    holders_by_name(output).iter().for_each(|records| painter.add_holder(records));
     painter.add_leases();
     painter.add_requests();
     painter.add_bands();
@@ -87,6 +89,10 @@ impl Painter<'_> {
     fn ms(&self, at_ns: u64) -> i64 {
         (at_ns.min(self.end_ns) / MS).cast_signed()
             - (self.output.plan.duration.lead_in_ns / MS).cast_signed()
+    }
+
+    fn name(&self, m: usize) -> String {
+        self.output.plan.names.of(m)
     }
 
     /// `None`: it is outside of the picture.
@@ -137,22 +143,24 @@ impl Painter<'_> {
 
         let mut rows = vec![roles.collect()];
         rows.extend(self.picture.stack(faults, FAULT_ROWS_MAX));
-        self.add_lane(format!("m{m}"), rows);
+        self.add_lane(self.name(m), rows);
     }
 
-    fn add_holder(&mut self, record: &HolderRecord) {
-        let stages = holder_stages(self.output, record).into_iter().filter_map(|(span_ns, stage)| {
-            let tone = match stage {
-                HolderStage::Waits => Tone::Plain,
-                HolderStage::Holds => Tone::Good,
-                HolderStage::OnlyBelieves => Tone::Bad,
-            };
-            self.bar(tone, span_ns, stage.text(&printable(&record.holder.lock)))
-        });
-        let mut rows = vec![stages.collect(), self.lease_bars(record.lease)];
+    fn add_holder(&mut self, records: &[&HolderRecord]) {
+        let name = &records[0].holder.name;
+        let mut rows = vec![records.iter().flat_map(|record| self.stage_bars(record)).collect()];
 
-        let mut troubles = self.fault_bars(&MemberRef::Named(record.holder.name.clone()));
-        troubles.extend(locks::stale_writes(self.output, record).iter().filter_map(|write| {
+        // The lease of a process outlasts its restart, so the next one is drawn in another row.
+        for first in 0..LEASE_ROWS {
+            let own = records.iter().skip(first).step_by(LEASE_ROWS);
+            let mut bars: Vec<Bar> = own.flat_map(|record| self.lease_bars(record.lease)).collect();
+            bars.sort_by_key(|bar| bar.span_ms.start);
+            rows.push(bars);
+        }
+
+        let mut troubles = self.fault_bars(&MemberRef::Named(name.clone()));
+        let stale_writes = records.iter().flat_map(|record| locks::stale_writes(self.output, record));
+        troubles.extend(stale_writes.filter_map(|write| {
             let (tone, label) = if write.is_accepted {
                 (Tone::Bad, "writes without the lock")
             } else {
@@ -161,7 +169,19 @@ impl Painter<'_> {
             self.bar(tone, write.at_ns..write.at_ns, label)
         }));
         rows.extend(self.picture.stack(troubles, FAULT_ROWS_MAX));
-        self.add_lane(printable(&record.holder.name), rows);
+        self.add_lane(printable(name), rows);
+    }
+
+    fn stage_bars(&self, record: &HolderRecord) -> Vec<Bar> {
+        let bars = holder_stages(self.output, record).into_iter().filter_map(|(span_ns, stage)| {
+            let tone = match stage {
+                HolderStage::Waits => Tone::Plain,
+                HolderStage::Holds => Tone::Good,
+                HolderStage::OnlyBelieves => Tone::Bad,
+            };
+            self.bar(tone, span_ns, stage.text(&printable(&record.holder.lock)))
+        });
+        bars.collect()
     }
 
     /// Those that steps have granted.
@@ -222,7 +242,7 @@ impl Painter<'_> {
             };
 
             let until_ns = findings::waited_until_ns(self.output, step, op);
-            let label = format!("m{}: {} → {result}", op.member, describe::request(&op.request));
+            let label = format!("{}: {} → {result}", self.name(op.member), describe::request(&op.request));
             bars.extend(self.bar(tone, op.call.at_ns..until_ns, label));
         }
 
@@ -237,7 +257,8 @@ impl Painter<'_> {
             };
 
             let until_ns = request.outcome.as_ref().map_or(ONGOING, |(at_ns, _)| *at_ns);
-            let label = format!("m{}: {} → {result}", request.member, describe::request(&request.request));
+            let label =
+                format!("{}: {} → {result}", self.name(request.member), describe::request(&request.request));
             bars.extend(self.bar(tone, request.sent_ns..until_ns, label));
         }
         self.add_lane("requests".to_owned(), self.picture.stack(bars, REQUEST_ROWS_MAX));

@@ -114,7 +114,7 @@ impl<'a> Tables<'a> {
             "about": self.subject.about,
             "replay": self.subject.replay,
             "members": members.collect::<Vec<_>>(),
-            "names": (0..record.members.len()).map(|m| format!("m{m}")).collect::<Value>(),
+            "names": (0..record.members.len()).map(|m| self.subject.output.plan.names.of(m)).collect::<Value>(),
             "clients": history.ops.iter().map(|op| op.client + 1).max().unwrap_or(0),
             "run": { "end": history.end.at_ns, "turns": history.end.turn, "events": all.len() },
             "window": {

@@ -221,6 +221,29 @@ fn browser_draws_who_reaches_whom_and_explains_only_what_occurs() {
 }
 
 #[test]
+fn browser_shows_real_names_as_text_and_faults_of_single_links() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let text = r#"names = ["<u>one", "</script> two", "three"]
+        step = ["holder ann to=0,2", "at 3s cut ann 0", "loss 0 1 0.3", "delay from=2 to=1 adds=50ms", "at 5s heal",
+            "restart ann", "at 9s put three k v"]"#;
+    let plan = Scenario::parse(Path::new("test.toml"), text.to_owned()).expect("it is valid").plan(1);
+    let script = "goTo(4); messagesPanel.open = true; await pause();
+        ['#troubles li', '.wide .name', '#facts thead th', '#member-states thead th', 'u'].map(texts).forEach(note);";
+
+    let notes =
+        noted(&chromium, &guide::page(plan).html, WIDE, script).replace("&lt;", "<").replace("&gt;", ">");
+    let expected = [
+        "a loss of 30 % between <u>one and </script> two; <u>one and ann do not reach each other; \
+         a delay of 50 ms from three to </script> two",
+        "<u>one; </script> two; three; ann; requests",
+        "; <u>one; </script> two; three",
+        "; <u>one; </script> two; three",
+        "",
+    ];
+    assert_eq!(Vec::from_iter(notes.lines()), expected);
+}
+
+#[test]
 fn browser_fits_the_lanes_into_a_narrow_window() {
     let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
     let incident = expired_lease();
