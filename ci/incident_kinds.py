@@ -32,6 +32,8 @@ class Kind:
     course: Callable[[Site], bool]
     # Patterns for what the answer must say besides its cause.
     answer_has: tuple[str, ...] = ()
+    # What has really happened to a holder that the members have never heard of again, if it has not ended.
+    step_of_holder: str | None = None
 
 
 def changes_term(fault: Callable[[Site, int], None]) -> Callable[[Site], bool]:
@@ -162,7 +164,7 @@ KINDS = [
     Kind("late-expiry", "late_expiry", ("silent_holder",), late_expiry, (rf"\b({HANDOVERS}|six)\b.*(leader|elect)",)),
     Kind("member-of-holder-killed", "lost_lock", ("killed",), member_of_holder_killed),
     Kind("holder-at-frozen-leader", "lost_lock", ("paused",), holder_at_frozen_leader),
-    Kind("paused-holder", "lost_lock", ("silent_holder",), paused_holder),
+    Kind("paused-holder", "lost_lock", ("silent_holder",), paused_holder, (), f"pause holder {HOLDER_FAULT_S}s"),
     Kind("split-brain", "split_brain", ("forced",), split_brain),
     Kind("killed-leader", "leader", ("killed",), killed_leader),
     Kind("frozen-leader", "leader", ("paused",), frozen_leader),

@@ -4,6 +4,9 @@ Each incident is saved and replayed. The answer and the replay must have its rea
 again: with the setting that the replay recommends, the harm must not occur, and if the replay says that no setting
 would have helped, it must occur in spite of generous ones.
 
+A paused holder leaves no trace on the members. If the replay says that its prediction depends on this, the check writes
+the pause into the scenario, as an operator would, and the table and the score say so.
+
 Exit code: 0 if all kinds agree, 2 for a wrong command line, and 1 otherwise.
 """
 
@@ -17,7 +20,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from hosts import add_bridge
@@ -44,7 +47,11 @@ class Row:
     cause: str = "-"
     prediction: str = "-"
     second_run: str = "-"
-    verdict: str = "agrees"
+    is_corrected: bool = False
+    problem: str | None = None
+
+    def verdict(self) -> str:
+        return self.problem or ("agrees after the correction that it asks for" if self.is_corrected else "agrees")
 
 
 @dataclass(frozen=True)
@@ -60,7 +67,13 @@ class Check:
             row.cause = self.cause_and_save()
             self.compare_cause("the answer", row.cause)
 
-            helpful = self.replay()
+            self.write_scenario()
+            replay = self.replay("saved")
+            if self.kind.step_of_holder and find("^No setting would have helped, (unless)", replay):
+                replay = self.replay_with(self.kind.step_of_holder)
+                row.is_corrected = True
+
+            helpful = recommended_settings(replay)
             row.prediction = f"{describe(helpful)} helps" if helpful else "no setting helps"
 
             with self.site("second", helpful or GENEROUS) as site:
@@ -69,9 +82,9 @@ class Check:
             if is_harmed == bool(helpful):
                 raise Disagreement("the prediction is wrong")
         except Disagreement as disagreement:
-            row.verdict = f"DIFFERS: {disagreement}"
+            row.problem = f"DIFFERS: {disagreement}"
         except (RuntimeError, OSError, subprocess.SubprocessError) as error:
-            row.verdict = f"NOT CHECKED: {error}"
+            row.problem = f"NOT CHECKED: {error}"
         return row
 
     @contextmanager
@@ -116,8 +129,7 @@ class Check:
         if cause not in self.kind.causes:
             raise Disagreement(f"{source} has the cause {cause}")
 
-    def replay(self) -> Settings | None:
-        """Returns the settings that the replay recommends, or None if it says that none would have helped."""
+    def write_scenario(self) -> None:
         self.tool("scenario", "holdfastctl", "incident", "scenario", "saved.incident")
         scenario = (self.folder / "saved.toml").read_text()
         event = find(r'^event = "(\w+)"', scenario)
@@ -125,17 +137,27 @@ class Check:
             raise Disagreement(f"the scenario has the event {event}")
         self.compare_cause("the scenario", find(r'^cause = "(\w+)"', scenario))
 
-        replay = self.tool("replay", "holdfast-sim", "incident", "saved.toml")
+    def replay(self, name: str) -> str:
+        replay = self.tool(f"replay-{name}", "holdfast-sim", "incident", f"{name}.toml")
         if not find("^(The same thing happens):", replay):
-            raise Disagreement("the replay does not repeat the incident; see replay.log")
+            raise Disagreement(f"the replay does not repeat the incident; see replay-{name}.log")
+        return replay
 
-        if ttl_s := find(r"^Recommended: --ttl (\d+)$", replay):
-            return replace(Settings(), ttl_s=int(ttl_s))
-        if timeout_ms := find(r"^Recommended: --election-timeout (\d+)$", replay):
-            return replace(Settings(), election_timeout_ms=int(timeout_ms))
-        if find("^(No setting would have helped)", replay):
-            return None
-        raise Disagreement("the replay predicts nothing; see replay.log")
+    def replay_with(self, step_of_holder: str) -> str:
+        scenario = (self.folder / "saved.toml").read_text()
+        (self.folder / "corrected.toml").write_text(scenario.replace("kill holder", step_of_holder))
+        return self.replay("corrected")
+
+
+def recommended_settings(replay: str) -> Settings | None:
+    """Returns None if the replay says that none would have helped."""
+    if ttl_s := find(r"^Recommended: --ttl (\d+)$", replay):
+        return Settings(ttl_s=int(ttl_s))
+    if timeout_ms := find(r"^Recommended: --election-timeout (\d+)$", replay):
+        return Settings(election_timeout_ms=int(timeout_ms))
+    if find("^(No setting would have helped)", replay):
+        return None
+    raise Disagreement("the replay predicts nothing")
 
 
 def find(pattern: str, text: str) -> str | None:
@@ -184,16 +206,17 @@ def main() -> int:
 
     print(f"The incidents, replays and logs are in {arguments.logs}.\n")
     print("| kind | cause | the replay predicts | second real run | verdict |\n| --- | --- | --- | --- | --- |")
-    agreeing = 0
+    agreeing = []
     with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
         for row in pool.map(Check.run, checks):
-            print(
-                f"| {row.kind.name} | {row.cause} | {row.prediction} | {row.second_run} | {row.verdict} |", flush=True
-            )
-            agreeing += row.verdict == "agrees"
+            cells = [row.kind.name, row.cause, row.prediction, row.second_run, row.verdict()]
+            print(f"| {' | '.join(cells)} |", flush=True)
+            if row.problem is None:
+                agreeing.append(row)
 
-    print(f"\n{agreeing} of {len(checks)} kinds agree")
-    return int(agreeing < len(checks))
+    corrected = sum(row.is_corrected for row in agreeing)
+    print(f"\n{len(agreeing)} of {len(checks)} kinds agree, {corrected} of them after a correction of the scenario")
+    return int(len(agreeing) < len(checks))
 
 
 if __name__ == "__main__":
