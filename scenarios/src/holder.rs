@@ -9,8 +9,9 @@ use crate::members::{MemberGroup, MemberRef};
 use crate::table::Read;
 
 const MS: u64 = 1_000_000;
-/// How many times too fast the clock of a member or a holder may run.
-pub const CLOCK_RATE_MAX: f64 = 100.0;
+/// How many times too fast the clock of a member or a holder may run. A much faster member would send more
+/// heartbeats than the checks allow.
+pub const CLOCK_RATE_MAX: f64 = 10.0;
 
 const TTL_S_MAX: u64 = 86_400;
 const WRITE_PAUSE_NS_MIN: u64 = 10 * MS;

@@ -13,6 +13,7 @@ use holdfast_core::entry_report::EntryReport;
 use holdfast_core::raft::Payload;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
+use holdfast_scenarios::MemberNames;
 
 use crate::oracle::auth::EntryUser;
 use crate::oracle::model::ModelCommand;
@@ -233,6 +234,8 @@ pub struct Leadership {
 /// Everything that happened in one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
+    /// For the messages of the checks.
+    pub names: MemberNames,
     pub bounds: RunBounds,
     pub runs: Vec<ProcessRun>,
     pub ops: Vec<Op>,

@@ -37,7 +37,6 @@ mod turn;
 mod views;
 mod wipes;
 
-use holdfast_core::base::LeaseId;
 use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
 
@@ -138,13 +137,6 @@ impl World {
     pub fn with_timelines(mut self) -> World {
         self.env.has_timelines = true;
         self
-    }
-
-    /// Whether the holder with this lease has given up.
-    pub fn has_given_up(&self, lease: LeaseId) -> bool {
-        let mut records = self.holders.iter().map(|process| &process.record);
-        records
-            .any(|record| record.lease == lease && record.ended.is_some_and(|(_, ending)| ending.is_loss()))
     }
 
     pub fn with_expectations(mut self, expectations: Expectations) -> World {

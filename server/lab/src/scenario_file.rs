@@ -315,3 +315,30 @@ fn check_request(call: &StepRequest) -> Result<(), Unsupported> {
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_scenarios::MemberGroup;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<Scenario, String> {
+        Source { name: "test.toml", text, is_built_in: false }.read(None).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn steps_use_the_given_names() {
+        let scenario =
+            read("names = ['m1', 'm2', 'm3', 'm4', 'm5']\nstep = ['start m1']").expect("it is valid");
+        assert_eq!(scenario.member_count, 5);
+        assert_eq!(scenario.steps[0].action, Action::Start(MemberGroup::one(0)));
+    }
+
+    #[test]
+    fn faults_of_single_links_and_holders_are_refused() {
+        for step in ["loss n1 n2 0.5", "delay n1 n2 1s", "clock n1 5", "holder ann"] {
+            let error = read(&format!("step = ['{step}']")).expect_err("only the simulator has it");
+            assert!(error.starts_with("test.toml:1: a lab cannot do this"), "{error}");
+        }
+    }
+}

@@ -69,7 +69,7 @@ impl Environment {
             phase: Phase::Faults,
             clock: Clock::default(),
             random: Random::new(plan.seed),
-            history: History::new(bounds_of(&plan)),
+            history: History { names: plan.names.clone(), ..History::new(bounds_of(&plan)) },
             trace: Trace::new(keeps_lines),
             record: None,
             has_timelines: false,

@@ -2,15 +2,17 @@
 
 mod causes;
 mod forks;
+mod leases;
 mod locks;
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use holdfast_core::Request;
+use holdfast_core::base::LeaseId;
 use holdfast_core::status::Status;
 use holdfast_sim::describe;
-use holdfast_sim::history::{Leadership, Op};
+use holdfast_sim::history::Op;
 use holdfast_sim::run::{Failure, arguments, program};
 use holdfast_sim::world::{Counts, RunOutput};
 
@@ -20,9 +22,6 @@ use crate::findings::{self, Expiry, Fate};
 
 /// Limit for the faults times the turns of a run whose cause is searched without being asked for: a few seconds.
 const SEARCH_TURNS_MAX: u64 = 400_000;
-
-/// Limit for the bytes of a key that an answer names.
-const KEY_BYTES_MAX: usize = 80;
 
 /// Why the guarantees allow a surprise. Each begins with its heading in docs/use/guarantees.md.
 const FAST_CLOCK: &str = "Leases: the leader measures a TTL with its own clock, so a fast clock shortens it.";
@@ -131,11 +130,19 @@ struct Draft<'a> {
     allowed_by: Option<&'static str>,
     /// The step with a write that explains a later read, although its client got no result.
     unknown_write: Option<usize>,
+    explained_leases: Vec<LeaseId>,
 }
 
 impl Draft<'_> {
     fn new(output: &RunOutput) -> Draft<'_> {
-        Draft { output, lines: Vec::new(), at_ns: None, allowed_by: None, unknown_write: None }
+        Draft {
+            output,
+            lines: Vec::new(),
+            at_ns: None,
+            allowed_by: None,
+            unknown_write: None,
+            explained_leases: Vec::new(),
+        }
     }
 
     fn time(&self, at_ns: u64) -> String {
@@ -168,10 +175,10 @@ impl Draft<'_> {
     fn add_symptom(&mut self, symptom: Symptom, failure: Option<&Failure>, experiment: &Experiment<'_>) {
         let violation = || &failure.expect("the symptom is a failure").violation;
         match symptom {
-            Symptom::FailedCheck(check) => {
+            Symptom::FailedCheck(_) => {
                 self.add_event(
                     violation().at.at_ns,
-                    &format!("the check `{check}` fails: {}", violation().what),
+                    &format!("the check `{}` fails: {}", violation().check, violation().what),
                 );
             }
             Symptom::FailedStep(step) => {
@@ -211,6 +218,7 @@ impl Draft<'_> {
             Symptom::NoLeader => {}
             Symptom::NewLeader => self.add_new_leader(),
         }
+        self.add_further_late_leases();
         self.add_outage();
     }
 
@@ -242,7 +250,7 @@ impl Draft<'_> {
         };
 
         let expiries = findings::expiries(output);
-        if let Some(expiry) = expiries.iter().find(|it| Some(it.index) == last_change) {
+        if let Some(expiry) = expiries.iter().find(|it| it.index == last_change) {
             self.add_expiry(expiry);
         } else if let Some(expiry) = expiries.iter().find(is_overdue) {
             self.add_late_expiry(expiry);
@@ -260,57 +268,6 @@ impl Draft<'_> {
         let is_stale = response.is_some_and(|response| response.applied < response.committed);
         if is_stale && matches!(request, Request::Range(range) if range.serializable) {
             self.allowed_by = Some(STALE_READ);
-        }
-    }
-
-    fn add_late_expiry(&mut self, expiry: &Expiry) {
-        self.add_expiry(expiry);
-        self.allowed_by = Some(LATE_EXPIRY);
-
-        let history = &self.output.history;
-        let is_between = |it: &&Leadership| (expiry.counted_from_ns..expiry.at_ns).contains(&it.at.at_ns);
-        let elections: Vec<&Leadership> = history.leaderships.iter().filter(is_between).collect();
-        if let Some(last) = elections.last() {
-            let others = match elections.len() {
-                1 => String::new(),
-                count => format!(", as the last of {count} new leaders"),
-            };
-            let m = history.runs[last.run].member;
-            self.add_event(
-                last.at.at_ns,
-                &format!("{m} is elected and begins the TTL again{others}", m = self.output.plan.names.of(m)),
-            );
-        }
-    }
-
-    fn add_expiry(&mut self, expiry: &Expiry) {
-        let name = |key: &[u8]| describe::readable(&key[..key.len().min(KEY_BYTES_MAX)]);
-        let keys = match &expiry.keys[..] {
-            [] => String::new(),
-            [only] => format!(" with the key `{}`", name(only)),
-            [first, others @ ..] => format!(" with the key `{}` and {} more", name(first), others.len()),
-        };
-        // Ids are hexadecimal in all output, as in etcd, but decimal in a file.
-        let id =
-            if (0..10).contains(&expiry.id.0) { String::new() } else { format!(" (id = {})", expiry.id.0) };
-        let what = match self.output.holders.iter().find(|holder| holder.lease == expiry.id) {
-            Some(holder) => format!("{}: the lease expires", locks::loses(holder)),
-            None => format!("lease {:x}{id} expires{keys},", expiry.id.0),
-        };
-        let clause = format!(
-            "{what} {} after its {}, with a TTL of {}",
-            duration(expiry.lasted_ns()),
-            if expiry.is_renewed { "last renewal" } else { "grant" },
-            duration(expiry.ttl_ns)
-        );
-
-        self.add_event(expiry.at_ns, &clause);
-        self.allowed_by = Some(if expiry.is_early() { FAST_CLOCK } else { UNRENEWED });
-        match expiry.failed_renewals {
-            0 if expiry.is_early() => {}
-            0 => self.lines.push("No renewal is sent to a running member in between.".to_owned()),
-            1 => self.lines.push("One renewal in between does not succeed.".to_owned()),
-            count => self.lines.push(format!("{count} renewals in between do not succeed.")),
         }
     }
 
@@ -419,7 +376,8 @@ fn title(symptom: Symptom) -> &'static str {
         Symptom::NoLeader => "no leader",
         Symptom::TwoHolders(_) => "two holders",
         Symptom::LostLock(_) => "lock lost",
-        Symptom::EarlyExpiry(_) | Symptom::LateExpiry(..) | Symptom::Expiry(_) => "lease expires",
+        Symptom::EarlyExpiry(_) | Symptom::Expiry(_) => "lease expires",
+        Symptom::LateExpiry(..) => "lease is late",
         Symptom::NoResult(_) => "request without a result",
         Symptom::NewLeader => "new leader",
     }

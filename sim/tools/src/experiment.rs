@@ -1,22 +1,21 @@
 //! Finds the cause of what has happened in a run, by running its script again with changes.
 
+mod manner;
+mod rerun;
 mod symptom;
 
-use std::collections::BTreeSet;
+use std::cell::OnceCell;
 
-use holdfast_core::Request;
-use holdfast_scenarios::{Action, ScenarioStep, When};
-use holdfast_sim::plan::{Plan, Profile, SECOND};
+use holdfast_scenarios::{ScenarioStep, When};
+use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::script::{Expectations, Script};
 use holdfast_sim::world::{RunOutput, World};
 
 use crate::{faults, findings};
+pub use manner::Manner;
+pub use rerun::{Rerun, Trial};
 pub use symptom::Symptom;
-
-/// The longest TTL that is tried.
-const TTL_S_MAX: i64 = 60;
-const TTL_STEP_S: usize = 5;
 
 /// A fault of the script, with all its repetitions.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +36,7 @@ pub struct Experiment<'a> {
     script: Vec<ScenarioStep>,
     /// Later steps cannot have caused the symptom.
     horizon_ns: u64,
+    rerun: OnceCell<Rerun>,
 }
 
 /// Whether the seed draws faults that no step contains.
@@ -57,7 +57,12 @@ impl<'a> Experiment<'a> {
             symptom,
             script: Script::<()>::new(original.plan.script.clone()).steps,
             horizon_ns,
+            rerun: OnceCell::new(),
         }
+    }
+
+    pub fn symptom(&self) -> Symptom {
+        self.symptom
     }
 
     pub fn step(&self, number: usize) -> &ScenarioStep {
@@ -126,80 +131,11 @@ impl<'a> Experiment<'a> {
     }
 
     pub fn persists_without(&self, faults: &[Fault]) -> bool {
-        let removed: BTreeSet<usize> = faults.iter().flat_map(|fault| fault.steps.iter().copied()).collect();
-        let mut plan = self.plan();
-        let mut removed_names = BTreeSet::new();
-
-        let steps = plan.script.iter_mut().zip(&self.original.performed.steps).enumerate();
-        for (number, (step, performed)) in steps.skip(removed.first().copied().unwrap_or(usize::MAX)) {
-            // Without the fault, a condition may never hold, and a role may belong to another member or to none.
-            // And a request may take less time.
-            if matches!(step.when, When::Once { .. }) || self.original.plan.is_like_lab() {
-                step.when = When::At(performed.at_ns);
-            }
-            step.action = match &performed.action {
-                _ if removed.contains(&number) => Action::Wait,
-                Action::Heal(Some(name)) | Action::Release { name, .. } if removed_names.contains(name) => {
-                    Action::Wait
-                }
-                action => action.clone(),
-            };
-
-            if let Some(name) = step.name.as_deref() {
-                removed_names.remove(name);
-                removed_names.extend(removed.contains(&number).then(|| name.to_owned()));
-            }
-        }
-        self.symptom.reproduce(plan).is_some()
+        self.rerun().without(faults) == Trial::Same
     }
 
-    /// The shortest TTL with which the symptom is gone, if it has to do with a lost lease.
-    pub fn sufficient_ttl_s(&self) -> Option<i64> {
-        let lost = findings::lost_leases(self.original);
-        let shortest_s = match self.symptom {
-            Symptom::TwoHolders(holder) | Symptom::LostLock(holder) => {
-                self.original.holders[holder].holder.ttl_s
-            }
-            Symptom::LateExpiry(..) => return None,
-            _ => lost.iter().map(|expiry| expiry.ttl_ns / SECOND).min()?,
-        };
-
-        let longer: Vec<i64> = (shortest_s.cast_signed() + 1..=TTL_S_MAX).collect();
-        let enough = longer.get(longer.partition_point(|ttl_s| self.persists_with_ttl(*ttl_s))).copied();
-
-        // A longer TTL also moves the renewals, so the search can miss one that helps.
-        enough
-            .or_else(|| longer.into_iter().step_by(TTL_STEP_S).find(|ttl_s| !self.persists_with_ttl(*ttl_s)))
-    }
-
-    /// Gives all leases at least this TTL.
-    pub fn persists_with_ttl(&self, ttl_s: i64) -> bool {
-        let mut plan = self.plan();
-        for step in &mut plan.script {
-            if let Action::Call { call, .. } = &mut step.action
-                && let Request::LeaseGrant(grant) = &mut call.request
-            {
-                grant.ttl = grant.ttl.max(ttl_s);
-            }
-            if let Action::Holder(holder) = &mut step.action {
-                holder.ttl_s = holder.ttl_s.max(ttl_s.unsigned_abs());
-            }
-        }
-
-        // A lock that is only lost after the last step is lost all the same.
-        if !self.original.holders.is_empty() {
-            plan.script.push(ScenarioStep {
-                when: When::After(ttl_s.unsigned_abs() * SECOND),
-                ..ScenarioStep::new(0)
-            });
-        }
-        plan.allow_for_script();
-        let symptom = if let Symptom::TwoHolders(holder) = self.symptom {
-            Symptom::LostLock(holder)
-        } else {
-            self.symptom
-        };
-        symptom.reproduce(plan).is_some()
+    pub fn rerun(&self) -> &Rerun {
+        self.rerun.get_or_init(|| Rerun::new(self.original, self.symptom, self.plan()))
     }
 
     /// Continues a run that a step has ended, so that the checks at its end apply too.

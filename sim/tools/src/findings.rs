@@ -9,19 +9,23 @@ use bytes::Bytes;
 use holdfast_core::base::{KeyRange, LeaseId};
 use holdfast_core::status::Status;
 use holdfast_core::{Request, Response};
+use holdfast_incident::words::printable;
 use holdfast_scenarios::{Action, REQUEST_TIMEOUT_NS};
 use holdfast_sim::checks::history::{AppliedLog, Checked, matching};
 use holdfast_sim::history::{History, Leadership, Op};
-use holdfast_sim::oracle::model::{ModelCommand, is_read_only};
+use holdfast_sim::oracle::model::{Model, ModelCommand, is_read_only};
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::recorded_plan::PerformedStep;
 
-/// A lease that has expired.
+/// A lease that outlasts its TTL by more than this is late.
+const PUNCTUAL_NS: u64 = SECOND;
+
+/// A lease that has expired, or should have.
 pub struct Expiry {
     pub id: LeaseId,
-    /// Of its entry in the log.
-    pub index: usize,
+    /// Of its entry in the log. `None`: it is still there at the end of the script, which is then `at_ns`.
+    pub index: Option<usize>,
     pub ttl_ns: u64,
     pub keys: Vec<Bytes>,
     pub at_ns: u64,
@@ -46,6 +50,10 @@ impl Expiry {
 
     pub fn is_early(&self) -> bool {
         self.lasted_ns() < self.ttl_ns
+    }
+
+    pub fn is_late(&self) -> bool {
+        self.delay_ns() > PUNCTUAL_NS
     }
 
     /// How much longer than its TTL it has lasted.
@@ -117,39 +125,78 @@ pub fn committed_ns(history: &History, index: usize) -> u64 {
     entry.led_ns.unwrap_or(entry.seen.at_ns)
 }
 
+/// A lease in a sentence.
+pub fn lease_name(output: &RunOutput, id: LeaseId) -> String {
+    match output.holders.iter().find(|holder| holder.lease == id) {
+        Some(record) if locks::successors(output, record).next().is_some() => {
+            format!("the earlier lease of {}", printable(&record.holder.name))
+        }
+        Some(record) => format!("the lease of {}", printable(&record.holder.name)),
+        // Ids are hexadecimal in all output, as in etcd, but decimal in a file.
+        None if (0..10).contains(&id.0) => format!("lease {:x}", id.0),
+        None => format!("lease {:x} (id = {})", id.0, id.0),
+    }
+}
+
+/// What has happened until `at_ns` to a lease that exists at this position of the log, if a step or a holder has
+/// granted it.
+fn lease_until(
+    output: &RunOutput,
+    model: &Model,
+    id: LeaseId,
+    (position, at_ns): (usize, u64),
+) -> Option<Expiry> {
+    let holder = output.holders.iter().find(|holder| holder.lease == id);
+    let of_holder = || holder.into_iter().flat_map(|holder| &holder.ops).map(|op| &output.history.ops[*op]);
+    let earlier = || scripted_ops(output).chain(of_holder()).filter(|op| op.call.at_ns <= at_ns);
+    let last = earlier().rfind(|op| extends(op, id))?;
+    let renewal = Request::LeaseKeepAlive { id };
+
+    Some(Expiry {
+        id,
+        index: None,
+        ttl_ns: model.at(position).lease(id)?.unsigned_abs().saturating_mul(SECOND),
+        keys: model.at(position).keys_of_lease(id),
+        at_ns,
+        counted_from_ns: last.call.at_ns,
+        is_renewed: last.request == renewal,
+        failed_renewals: match holder {
+            Some(holder) => {
+                holder.renewals_ns.iter().filter(|ns| (last.call.at_ns + 1..at_ns).contains(ns)).count()
+            }
+            None => earlier().filter(|op| op.call > last.call && op.request == renewal).count(),
+        },
+    })
+}
+
 /// The expiries of the leases that steps or holders have granted, oldest first.
 pub fn expiries(output: &RunOutput) -> Vec<Expiry> {
     let history = &output.history;
     let model = AppliedLog::of(history).model;
 
-    let expiry = |(id, _, index, ttl_s): (LeaseId, usize, usize, i64)| {
+    let expiry = |(id, _, index, _): (LeaseId, usize, usize, i64)| {
         let ModelCommand::Expire { .. } = history.log[index - 1].command else { return None };
-        let at_ns = committed_ns(history, index);
-        let holder = output.holders.iter().find(|holder| holder.lease == id);
-        let of_holder = || holder.into_iter().flat_map(|holder| &holder.ops).map(|op| &history.ops[*op]);
-        let earlier = || scripted_ops(output).chain(of_holder()).filter(|op| op.call.at_ns <= at_ns);
-        let last = earlier().rfind(|op| extends(op, id))?;
-        let renewal = Request::LeaseKeepAlive { id };
-
-        Some(Expiry {
-            id,
-            index,
-            ttl_ns: ttl_s.unsigned_abs().saturating_mul(SECOND),
-            keys: model.at(index - 1).keys_of_lease(id),
-            at_ns,
-            counted_from_ns: last.call.at_ns,
-            is_renewed: last.request == renewal,
-            failed_renewals: match holder {
-                Some(holder) => {
-                    holder.renewals_ns.iter().filter(|ns| (last.call.at_ns + 1..at_ns).contains(ns)).count()
-                }
-                None => earlier().filter(|op| op.call > last.call && op.request == renewal).count(),
-            },
-        })
+        let lease = lease_until(output, &model, id, (index - 1, committed_ns(history, index)))?;
+        Some(Expiry { index: Some(index), ..lease })
     };
     let mut all: Vec<Expiry> = model.ended_leases().filter_map(expiry).collect();
     all.sort_by_key(|expiry| expiry.at_ns);
     all
+}
+
+/// The leases that are still there at the end of the script, although their TTL has passed.
+pub fn overdue_leases(output: &RunOutput) -> Vec<Expiry> {
+    let history = &output.history;
+    let model = AppliedLog::of(history).model;
+    let end_ns = end_of_script_ns(output);
+    let position =
+        (1..=history.log.len()).take_while(|index| committed_ns(history, *index) <= end_ns).count();
+
+    let remaining = model.at(position).leases().into_iter();
+    remaining
+        .filter_map(|id| lease_until(output, &model, id, (position, end_ns)))
+        .filter(Expiry::is_late)
+        .collect()
 }
 
 /// The expiries before the last step. All leases expire afterwards, because no step renews them.

@@ -159,7 +159,7 @@ impl fmt::Display for Inspection<'_> {
         self.write_section(f, "holders", &self.facts.holders)?;
 
         for (m, facts) in self.facts.members.iter().enumerate() {
-            writeln!(f, "m{m}")?;
+            writeln!(f, "{}", self.output.plan.names.of(m))?;
             for (heading, facts) in facts.sections() {
                 self.write_section(f, heading, facts)?;
             }

@@ -7,7 +7,7 @@ pub mod experiment;
 pub mod explain;
 mod facts;
 mod faults;
-mod findings;
+pub mod findings;
 pub mod guide;
 pub mod incident;
 pub mod inspect;

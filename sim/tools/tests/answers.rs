@@ -86,7 +86,7 @@ fn broken_guarantee_is_not_blamed_on_the_scenario() {
 fn shortest_sufficient_ttl_is_found() {
     let (output, failure) = run(read("fast_clock.toml"));
     let symptom = Symptom::of(&output, failure.as_ref()).expect("the renewal fails");
-    assert_eq!(Experiment::new(&output, symptom).sufficient_ttl_s(), Some(14));
+    assert_eq!(Experiment::new(&output, symptom).rerun().sufficient_ttl_s(), Some(14));
 }
 
 #[test]

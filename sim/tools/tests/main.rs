@@ -19,6 +19,8 @@ mod guide;
 mod holders;
 mod hostile;
 mod incidents;
+mod judgement;
+mod links;
 mod mutants;
 mod planted;
 mod recorded_plans;

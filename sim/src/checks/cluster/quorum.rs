@@ -92,20 +92,21 @@ impl Checks {
             Request::Range(range) => range.serializable,
             _ => false,
         };
+        let name = || env.plan.names.of(m);
         let Broken { rule, what } = match result {
             // A voter never becomes a learner.
             Ok(_) if !is_served && self.is_learner(machines, m) => {
-                broken!("learner-serves-little", "the learner m{m} serves {request:?}")
+                broken!("learner-serves-little", "the learner {} serves {request:?}", name())
             }
             Ok(Response::Status(status)) if !self.was_learner(machines, m, status.is_learner) => {
-                broken!("learner-status", "m{m} reports a wrong learner status: {}", status.is_learner)
+                broken!("learner-status", "{} reports a wrong learner status: {}", name(), status.is_learner)
             }
             Err(Status::NotSupportedForLearner) => {
                 let before = self.statuses[m].applied_before;
                 if !is_served && !self.configs.is_voter_at(machines[m].id, before) {
                     return env.marks.hit(Mark::LearnerRefuses);
                 }
-                broken!("only-learner-refuses", "m{m} refuses {request:?} as if it were a learner")
+                broken!("only-learner-refuses", "{} refuses {request:?} as if it were a learner", name())
             }
             _ => return,
         };

@@ -65,8 +65,8 @@ fn check_served(history: &History, op: &Op) -> Result<(), Violation> {
     let seconds = took_ns as f64 / SECOND as f64;
     let result = result.map_or("nothing".to_owned(), describe::response);
     let what = format!(
-        "there is no fault, but m{} answers {request} after {seconds:.3} s with {result}; it is due in {} s",
-        op.member,
+        "there is no fault, but {} answers {request} after {seconds:.3} s with {result}; it is due in {} s",
+        history.names.of(op.member),
         RESPONSE_NS_MAX / SECOND
     );
     Err(Violation { check: "calm_service", rule: "modest-request-in-time", what, at })

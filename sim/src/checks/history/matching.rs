@@ -133,8 +133,8 @@ fn check_response(
     let response = op.response.as_ref().expect("the caller has found it");
     let answers = || {
         format!(
-            "m{} answers {} with {}",
-            op.member,
+            "{} answers {} with {}",
+            history.names.of(op.member),
             describe::request(&op.request),
             describe::response(&response.result)
         )

@@ -164,8 +164,8 @@ fn check_after(history: &History, positions: &LogPositions, o: usize, floor: usi
         Some(position) if position <= floor => {
             let op = &history.ops[o];
             let what = format!(
-                "m{} executed {} as entry {position}, but entry {floor} had been acknowledged before the request",
-                op.member,
+                "{} executed {} as entry {position}, but entry {floor} had been acknowledged before the request",
+                history.names.of(op.member),
                 describe::request(&op.request)
             );
             Err(Violation { check: "real_time", rule: "write-after-acknowledged", what, at: op.call })
@@ -209,10 +209,11 @@ fn position_of_read(
         has_permission(&applied_log.model, *position, op, floor.all)
             && fits(&applied_log.model, *position, op, &response.result)
     });
-    position.ok_or_else(|| wrong_read(&applied_log.model, op, response, floor.all, low..=high))
+    position.ok_or_else(|| wrong_read(history, &applied_log.model, op, response, floor.all, low..=high))
 }
 
 fn wrong_read(
+    history: &History,
     model: &Model,
     op: &Op,
     response: &RecordedResponse,
@@ -225,16 +226,16 @@ fn wrong_read(
     let broken = if floor > last {
         broken!(
             "read-after-acknowledged",
-            "m{} answers {request} with entry {last} applied, but entry {floor} had been acknowledged",
-            op.member
+            "{} answers {request} with entry {last} applied, but entry {floor} had been acknowledged",
+            history.names.of(op.member)
         )
     } else if span.is_empty() {
         let now = model.at(floor).revision();
         let at = response.revision().unwrap_or_default();
         broken!(
             "revision-of-read",
-            "m{} answers {request} at revision {at}: {actual}; but revision {now} had been acknowledged",
-            op.member
+            "{} answers {request} at revision {at}: {actual}; but revision {now} had been acknowledged",
+            history.names.of(op.member)
         )
     } else {
         let expected = expected_response(&model.at(*span.start()), op);

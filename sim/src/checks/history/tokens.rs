@@ -33,7 +33,7 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
             && applied_log.model.token(token).is_some_and(|period| period.until as u64 > response.applied)
             && !has_lost_patience(history, arrived, response.at)
         {
-            let what = format!("m{} ignores the valid token of {:?}", op.member, op.request);
+            let what = format!("{} ignores the valid token of {:?}", history.names.of(op.member), op.request);
             return Err(Violation { check: "permission", rule: "token-not-ignored", what, at: response.at });
         }
         let end = applied_log.model.position().min(response.applied as usize);
@@ -45,8 +45,8 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
         let limit_ns = history.bounds.token_ttl_ns as f64 / (1.0 - history.bounds.drift);
         if idle_ns > limit_ns + history.bounds.token_slack_ns as f64 {
             let what = format!(
-                "m{} accepts a token for {:?} that was last used there {:.1} s ago and lasts {:.1} s",
-                op.member,
+                "{} accepts a token for {:?} that was last used there {:.1} s ago and lasts {:.1} s",
+                history.names.of(op.member),
                 op.request,
                 idle_ns / SECOND_NS,
                 history.bounds.token_ttl_ns as f64 / SECOND_NS
@@ -104,8 +104,8 @@ pub(super) fn check_refusal(
         return Ok(());
     }
     let what = format!(
-        "m{} refuses the token of entry {}, which is valid there for another {:.3} s",
-        history.runs[run].member,
+        "{} refuses the token of entry {}, which is valid there for another {:.3} s",
+        history.names.of(history.runs[run].member),
         period.from,
         (valid_until_ns - at.at_ns) as f64 / SECOND_NS
     );

@@ -211,11 +211,6 @@ impl Session {
 }
 
 impl Ending {
-    /// Whether the client has wanted to go on.
-    pub fn is_loss(self) -> bool {
-        !matches!(self, Ending::Unlocked | Ending::Killed)
-    }
-
     /// The rest of a sentence that begins with the client's name.
     pub fn text(self) -> &'static str {
         match self {

@@ -5,7 +5,7 @@ use holdfast_sim::plan::MS;
 use holdfast_sim::world::RunOutput;
 
 use super::{Draft, FAST_CLOCK, UNRENEWED, place};
-use crate::experiment::{Experiment, Fault, Symptom};
+use crate::experiment::{Experiment, Fault, Symptom, Trial};
 use crate::faults::duration;
 use crate::findings::{self, locks};
 
@@ -31,6 +31,7 @@ impl Draft<'_> {
             self.add_lack_of_cause(experiment);
         } else {
             self.add_clocks(experiment, &cause);
+            self.add_other_failure(experiment, &cause);
         }
         if cause.len() > 1 && self.output.plan.recording.is_some() {
             self.lines.push("Some of them may only set the timing.".to_owned());
@@ -58,6 +59,14 @@ impl Draft<'_> {
         let times =
             if fault.steps.len() > 1 { format!(", {} times", fault.steps.len()) } else { String::new() };
         format!("at {}, {}{times}{}", self.time(fault.at_ns), fault.text, place(fault.line))
+    }
+
+    /// Says so if it is not enough to remove the cause.
+    fn add_other_failure(&mut self, experiment: &Experiment<'_>, cause: &[Fault]) {
+        let is_of_step = matches!(experiment.symptom(), Symptom::FailedStep(_));
+        if is_of_step && experiment.rerun().without(cause) == Trial::OtherFailure {
+            self.lines.push("Without that, the run fails too, but in another way.".to_owned());
+        }
     }
 
     fn add_lack_of_cause(&mut self, experiment: &Experiment<'_>) {

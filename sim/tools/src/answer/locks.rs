@@ -6,21 +6,14 @@ use holdfast_sim::world::holders::{Ending, HolderRecord};
 
 use super::{Draft, FAST_CLOCK};
 use crate::experiment::Symptom;
-use crate::findings::{committed_ns, locks};
+use crate::findings::committed_ns;
+use crate::findings::locks::{self, loses};
 
 const UNNOTICED_LOSS: &str =
     "Locks and elections: a client can lose its lock without noticing, so each write must be fenced.";
 
 /// Limit for the holders that an answer names besides the one that it is about.
 const FURTHER_HOLDERS_MAX: usize = 3;
-
-pub fn loses(record: &HolderRecord) -> String {
-    let [name, lock] = [&record.holder.name, &record.holder.lock].map(|text| printable(text));
-    match record.acquired_ns {
-        Some(_) => format!("{name} loses `{lock}`"),
-        None => format!("{name} loses the place in the queue for `{lock}`"),
-    }
-}
 
 impl Draft<'_> {
     pub(super) fn add_overlap(&mut self) {
@@ -51,8 +44,11 @@ impl Draft<'_> {
             self.allowed_by = (ending == Ending::NoRenewal).then_some(super::NO_LATENCY);
         }
 
-        let Some(index) = removal else { return };
-        match Symptom::LostLock(number).expiry(output).filter(|expiry| expiry.index == index) {
+        let Some(index) = removal else {
+            let lease = if output.forks.starts.is_empty() { ", although the lease lives on" } else { "" };
+            return self.lines.push(format!("So {}{lease}.", loses(holder)));
+        };
+        match Symptom::LostLock(number).expiry(output).filter(|expiry| expiry.index == Some(index)) {
             Some(expiry) => self.add_expiry(&expiry),
             None => {
                 let command = describe::command(&output.history.log[index - 1].command);
@@ -98,6 +94,14 @@ impl Draft<'_> {
         let output = self.output;
         if !locks::overlaps(output).is_empty() {
             return;
+        }
+
+        let ended = output.holders.iter().filter(|it| !self.explained_leases.contains(&it.lease));
+        let keeping: Vec<_> =
+            ended.filter(|it| locks::has_left_key(output, it)).take(FURTHER_HOLDERS_MAX).collect();
+        for HolderRecord { holder, .. } in keeping {
+            let [name, lock] = [&holder.name, &holder.lock].map(|text| printable(text));
+            self.lines.push(format!("At the end, the key that {name} has left behind still keeps `{lock}`."));
         }
 
         let living = output.holders.iter().filter(|it| it.ended.is_none() && !locks::has_lost(output, it));

@@ -3,19 +3,19 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_core::base::LeaseId;
-use holdfast_sim::plan::{Plan, SECOND};
+use holdfast_incident::words::printable;
+use holdfast_sim::plan::Plan;
 use holdfast_sim::run::{Failure, run_world};
-use holdfast_sim::script::Expectations;
+use holdfast_sim::script::{Expectations, Script};
 use holdfast_sim::world::{RunOutput, World};
 
+use crate::faults::duration;
 use crate::findings::{self, Expiry, locks};
-
-/// A lease that outlasts its TTL by more than this has expired late.
-const PUNCTUAL_NS: u64 = SECOND;
 
 /// What an experiment looks for in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
+    /// The rule of a check is broken.
     FailedCheck(&'static str),
     FailedStep(usize),
     /// A fork and another cluster have leaders at the same time.
@@ -31,7 +31,7 @@ pub enum Symptom {
     LostLock(usize),
     /// The lease expires before its TTL has passed.
     EarlyExpiry(LeaseId),
-    /// The lease outlasts its TTL by at least this time.
+    /// The lease outlasts its TTL by at least this time, whether or not it expires before the script ends.
     LateExpiry(LeaseId, u64),
     /// The lease expires before the script ends.
     Expiry(LeaseId),
@@ -46,7 +46,7 @@ impl Symptom {
     pub fn of(output: &RunOutput, failure: Option<&Failure>) -> Option<Symptom> {
         if let Some(failure) = failure {
             let failed_step = output.performed.failed_step.map(Symptom::FailedStep);
-            return failed_step.or(Some(Symptom::FailedCheck(failure.violation.check)));
+            return failed_step.or(Some(Symptom::FailedCheck(failure.violation.rule)));
         }
 
         let mut candidates =
@@ -65,15 +65,16 @@ impl Symptom {
 
     /// A lease that its client has tried to keep matters most, and then one with keys.
     fn of_leases(output: &RunOutput) -> Option<Symptom> {
-        let leases = findings::lost_leases(output);
+        let mut leases = findings::lost_leases(output);
+        leases.extend(findings::overdue_leases(output).into_iter().filter(|it| !it.keys.is_empty()));
         let lease = leases
             .iter()
             .rev()
-            .max_by_key(|it| (it.is_early(), it.failed_renewals > 0, !it.keys.is_empty()))?;
+            .max_by_key(|it| (it.is_early(), it.failed_renewals > 0, !it.keys.is_empty(), it.is_late()))?;
 
         Some(if lease.is_early() {
             Symptom::EarlyExpiry(lease.id)
-        } else if lease.delay_ns() > PUNCTUAL_NS && lease.failed_renewals == 0 {
+        } else if lease.is_late() && (lease.failed_renewals == 0 || lease.index.is_none()) {
             // Other seeds have other delays.
             Symptom::LateExpiry(lease.id, lease.delay_ns() - lease.delay_ns() / 4)
         } else {
@@ -83,7 +84,11 @@ impl Symptom {
 
     /// The expiry that it is about.
     pub(crate) fn expiry(self, output: &RunOutput) -> Option<Expiry> {
-        findings::lost_leases(output).into_iter().find(|expiry| match self {
+        let mut leases = findings::lost_leases(output);
+        if let Symptom::LateExpiry(..) = self {
+            leases.extend(findings::overdue_leases(output));
+        }
+        leases.into_iter().find(|expiry| match self {
             Symptom::EarlyExpiry(id) => expiry.id == id && expiry.is_early(),
             Symptom::LateExpiry(id, delay_ns) => expiry.id == id && expiry.delay_ns() >= delay_ns,
             Symptom::Expiry(id) => expiry.id == id,
@@ -92,6 +97,38 @@ impl Symptom {
             }
             _ => false,
         })
+    }
+
+    /// A clause that is true of every run with this symptom. `output` is one of them.
+    pub fn event(self, output: &RunOutput) -> String {
+        let line = |step: usize| Script::<()>::new(output.plan.script.clone()).steps[step].line;
+
+        match self {
+            Symptom::FailedCheck(rule) => format!("the rule `{rule}` is broken"),
+            Symptom::FailedStep(step) => format!("the step of line {} fails in this way", line(step)),
+            Symptom::TwoClusters => "the brain is split".to_owned(),
+            Symptom::LostWrites => "a new cluster lacks acknowledged writes".to_owned(),
+            Symptom::NewCluster => "a new cluster serves".to_owned(),
+            Symptom::StoppedMember => "a member stops or refuses to start".to_owned(),
+            Symptom::TwoHolders(number) => {
+                let holder = &output.holders[number].holder;
+                let [name, lock] = [&holder.name, &holder.lock].map(|text| printable(text));
+                format!("another holder gets `{lock}` before {name} has noticed its loss")
+            }
+            Symptom::LostLock(number) => locks::loses(&output.holders[number]),
+            Symptom::EarlyExpiry(id) => format!("{} expires early", findings::lease_name(output, id)),
+            Symptom::LateExpiry(id, delay_ns) => {
+                format!(
+                    "{} outlasts its TTL by at least {}",
+                    findings::lease_name(output, id),
+                    duration(delay_ns)
+                )
+            }
+            Symptom::Expiry(id) => format!("{} expires", findings::lease_name(output, id)),
+            Symptom::NoResult(step) => format!("the request of line {} has no result", line(step)),
+            Symptom::NoLeader => "the cluster has no leader for longer than an election takes".to_owned(),
+            Symptom::NewLeader => "a new leader is elected".to_owned(),
+        }
     }
 
     fn is_in(self, output: &RunOutput) -> bool {
@@ -123,21 +160,30 @@ impl Symptom {
 
     /// Returns the run of a plan if it has this symptom. Other expectations are ignored, since a change may break them.
     pub fn reproduce(self, plan: Plan) -> Option<RunOutput> {
+        self.look_for(plan, 0.0).and_then(|(output, has_symptom)| has_symptom.then_some(output))
+    }
+
+    /// Runs a plan, and tells whether it has this symptom. `None`: the run has panicked.
+    pub(super) fn look_for(self, plan: Plan, renewal_shift: f64) -> Option<(RunOutput, bool)> {
         let expectations = if let Symptom::FailedStep(step) = self {
             Expectations::OfStep(step)
         } else {
             Expectations::None
         };
-        let mut world = World::new(plan, false).with_expectations(expectations);
+        let mut world =
+            World::new(plan, false).with_expectations(expectations).with_renewal_shift(renewal_shift);
 
         if let Symptom::FailedCheck(_) = self {
             let (result, output) = run_world(world);
-            return (Symptom::of(&output, Some(&result.err()?)) == Some(self)).then_some(output);
+            let has_symptom = result.is_err_and(|failure| Symptom::of(&output, Some(&failure)) == Some(self));
+            return Some((output, has_symptom));
         }
 
         // Most of a run is its recovery, which only the checks need.
         world.schedule_first_events();
         catch_unwind(AssertUnwindSafe(|| world.process_events_until(World::has_finished_script))).ok()?;
-        Some(world.into_outcome()).filter(|output| self.is_in(output))
+        let output = world.into_outcome();
+        let has_symptom = self.is_in(&output);
+        Some((output, has_symptom))
     }
 }

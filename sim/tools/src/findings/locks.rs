@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use holdfast_core::Request;
+use holdfast_incident::words::printable;
 use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::plan::SECOND;
@@ -80,6 +81,33 @@ pub fn has_lost(output: &RunOutput, holder: &HolderRecord) -> bool {
     }
 }
 
+/// The later processes of the same holder, oldest first.
+pub fn successors<'a>(
+    output: &'a RunOutput,
+    record: &HolderRecord,
+) -> impl Iterator<Item = &'a HolderRecord> {
+    output
+        .holders
+        .iter()
+        .filter(|it| it.holder.name == record.holder.name && it.restart_count > record.restart_count)
+}
+
+/// A clause about the loss.
+pub fn loses(record: &HolderRecord) -> String {
+    let [name, lock] = [&record.holder.name, &record.holder.lock].map(|text| printable(text));
+    match record.acquired_ns {
+        Some(_) => format!("{name} loses `{lock}`"),
+        None => format!("{name} loses the place in the queue for `{lock}`"),
+    }
+}
+
+/// Whether the key of a holder that has ended is still there at the end of the script.
+pub fn has_left_key(output: &RunOutput, holder: &HolderRecord) -> bool {
+    let has_held = holder.acquired_ns.is_some() && holder.ended.is_some();
+    // The keys in a fork are unknown.
+    has_held && output.forks.starts.is_empty() && removal(output, holder).is_none()
+}
+
 /// The writes of a holder that have reached the log after its key was removed, whenever it has sent them.
 pub fn stale_writes(output: &RunOutput, record: &HolderRecord) -> Vec<StaleWrite> {
     if record.holder.is_fenced {
@@ -94,6 +122,10 @@ pub fn stale_writes(output: &RunOutput, record: &HolderRecord) -> Vec<StaleWrite
         !repeats[index - 1]
             && matches!(&history.log[index - 1].command, ModelCommand::Request(it) if *it == write)
     };
-    let later = (removed + 1..=history.log.len()).filter(is_write);
+    // The next process of the same holder makes the same writes.
+    let inherited_ns = successors(output, record).find_map(|it| it.acquired_ns).unwrap_or(u64::MAX);
+    let later =
+        (removed + 1..=history.log.len()).take_while(|index| committed_ns(history, *index) < inherited_ns);
+    let later = later.filter(is_write);
     later.map(|index| StaleWrite { at_ns: committed_ns(history, index), is_accepted: true }).collect()
 }

@@ -6,13 +6,14 @@ use holdfast_scenarios::Action;
 use holdfast_sim::describe;
 use holdfast_sim::world::RunOutput;
 
-use crate::experiment::{Experiment, Symptom};
+use crate::experiment::{Experiment, Manner, Symptom};
 use crate::findings;
 
 /// A request whose result a step did not expect, and the reasons for that result.
 #[derive(Debug, PartialEq)]
 pub struct Surprise {
     request: Request,
+    manner: Manner,
     response: Option<String>,
     /// The lost leases that the request depends on, each with whether it has expired early.
     leases: Vec<(LeaseId, bool)>,
@@ -39,6 +40,7 @@ impl Surprise {
         let (_, later_failure) = experiment.complete();
         Some(Surprise {
             request: call.request.clone(),
+            manner: Manner::of(output, Symptom::FailedStep(number)),
             response: response.map(|response| describe::response(&response.result)),
             leases: lost.map(|it| (it.id, it.is_early())).collect(),
             changes: changes.map(|index| describe::command(&history.log[index - 1].command)).collect(),

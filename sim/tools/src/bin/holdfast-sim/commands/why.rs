@@ -7,16 +7,23 @@ use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::threads::{map, processor_count};
-use holdfast_sim::world::World;
 use holdfast_sim::world::recorded_plan::recorded_plan;
+use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::answer::Answer;
-use holdfast_sim_tools::experiment::{Experiment, Fault, Symptom, has_random_faults};
+use holdfast_sim_tools::experiment::{Experiment, Fault, Rerun, Symptom, Trial, has_random_faults};
+use holdfast_sim_tools::findings::locks;
 use holdfast_sim_tools::incident::ask_members;
 
 use super::{Seed, refuse};
 
 /// With more faults than this, only those of the cause are tested with other seeds.
 const FAULTS_MAX: usize = 10;
+
+/// If a fault makes no difference to so many seeds, many others are not worth their time.
+const SAMPLE_SEEDS: usize = 10;
+
+/// The fractions of its multiples are spread evenly, however few of them there are.
+const GOLDEN_RATIO: f64 = 1.618_033_988_749_895;
 
 #[derive(clap::Args)]
 pub struct Why {
@@ -25,12 +32,6 @@ pub struct Why {
     /// Number of seeds with which a scenario is repeated.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     seeds: u64,
-}
-
-/// A change of the scenario.
-enum Change {
-    Without(Fault),
-    TtlSeconds(i64),
 }
 
 impl Why {
@@ -72,37 +73,68 @@ impl Why {
         let experiment = Experiment::new(&output, symptom);
 
         let faults = Some(experiment.faults()).filter(|all| all.len() <= FAULTS_MAX).unwrap_or(answer.cause);
-        let ttl = experiment.sufficient_ttl_s().map(Change::TtlSeconds);
-        let changes: Vec<Change> = faults.into_iter().map(Change::Without).chain(ttl).collect();
-        self.print_experiments(&scenario, &output.plan, symptom, &changes);
+        let reruns = self.repeat(&scenario, &output.plan, &experiment);
+        println!("\nWith {} of {} seeds, {}.", reruns.len(), self.seeds, symptom.event(&output));
+
+        faults.iter().for_each(|fault| print_without(fault, &reruns));
+        print_remedies(&output, symptom, &reruns);
         Ok(())
     }
 
-    fn print_experiments(&self, scenario: &Scenario, first: &Plan, symptom: Symptom, changes: &[Change]) {
-        let try_changes = |seed| {
-            let output = symptom.reproduce(Plan { planted: first.planted, ..scenario.plan(seed) })?;
-            let experiment = Experiment::new(&output, symptom);
-            let persists = |change: &Change| match change {
-                Change::Without(fault) => experiment.persists_without(std::slice::from_ref(fault)),
-                Change::TtlSeconds(ttl_s) => experiment.persists_with_ttl(*ttl_s),
-            };
-            Some(changes.iter().map(persists).collect())
-        };
-        let seeds = (1..self.seeds).map(|number| derive(first.seed, number)).chain([first.seed]);
-        let results: Vec<Vec<bool>> =
-            map(processor_count(), seeds, try_changes).into_iter().flatten().collect();
+    /// The runs of all seeds in which the same happens. The original one comes first.
+    fn repeat(&self, scenario: &Scenario, plan: &Plan, original: &Experiment<'_>) -> Vec<Rerun> {
+        let (symptom, first) = (original.symptom(), original.rerun());
+        let others = map(processor_count(), 1..self.seeds, |number| {
+            let output = symptom
+                .reproduce(Plan { planted: plan.planted, ..scenario.plan(derive(plan.seed, number)) })?;
+            let mut rerun = Experiment::new(&output, symptom).rerun().clone();
+            rerun.renewal_shift = (number as f64 * GOLDEN_RATIO).fract();
+            rerun.is_like(first).then_some(rerun)
+        });
+        [first.clone()].into_iter().chain(others.into_iter().flatten()).collect()
+    }
+}
 
-        println!("\nWhat the first sentence says happens with {} of {} seeds.", results.len(), self.seeds);
-        for (column, change) in changes.iter().enumerate() {
-            let count = results.iter().filter(|persists| persists[column]).count();
-            match change {
-                Change::Without(Fault { line, text, .. }) => {
-                    println!("Without line {line}, it happens with {count} of them: {text}.");
-                }
-                Change::TtlSeconds(ttl_s) => {
-                    println!("With a TTL of {ttl_s} s, it happens with {count} of them.")
-                }
-            }
+/// How many runs have the same failure after a change, and how many have another one.
+fn count(reruns: &[Rerun], change: impl Fn(&Rerun) -> Trial + Sync) -> [usize; 2] {
+    let trials = map(processor_count(), reruns.iter(), change);
+    [Trial::Same, Trial::OtherFailure].map(|wanted| trials.iter().filter(|trial| **trial == wanted).count())
+}
+
+fn print_without(fault: &Fault, reruns: &[Rerun]) {
+    let Fault { line, text, .. } = fault;
+    let without = |rerun: &Rerun| rerun.without(std::slice::from_ref(fault));
+    let (sample, rest) = reruns.split_at(reruns.len().min(SAMPLE_SEEDS));
+
+    let [mut same, mut other] = count(sample, without);
+    if same == sample.len() && rest.len() > SAMPLE_SEEDS {
+        return println!("Without line {line}, it happens with all of the first {same} of them: {text}.");
+    }
+
+    let [further_same, further_other] = count(rest, without);
+    same += further_same;
+    other += further_other;
+    println!("Without line {line}, it happens with {same} of them: {text}.");
+    if other > 0 {
+        println!("  With {other} of them, a step fails or a lock or lease is lost in another way.");
+    }
+}
+
+/// Offers only what has helped in every run.
+fn print_remedies(output: &RunOutput, symptom: Symptom, reruns: &[Rerun]) {
+    let mut stale_writes = output.holders.iter().flat_map(|holder| locks::stale_writes(output, holder));
+    if matches!(symptom, Symptom::FailedStep(_)) && stale_writes.any(|write| write.is_accepted) {
+        match count(reruns, Rerun::with_fence) {
+            [0, 0] => println!("With `fenced=true`, it happens with 0 of them."),
+            [same, other] => println!("With `fenced=true`, {} of them still fail.", same + other),
         }
+    }
+
+    let Some(ttl_s_max) = reruns[0].ttl_s_max() else { return };
+    match Rerun::sufficient_ttl_for_all(reruns) {
+        Some(ttl_s) => {
+            println!("With a TTL of {ttl_s} s, it happens with 0 of them, and nothing else is lost instead.")
+        }
+        None => println!("No TTL of up to {ttl_s_max} s helps with all of them."),
     }
 }
