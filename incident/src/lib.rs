@@ -12,6 +12,7 @@
 pub mod event;
 pub mod file;
 mod forced;
+pub mod go_client;
 mod incident;
 mod observer;
 pub mod page;

@@ -55,6 +55,7 @@ fn section(incident: &Incident, answer: &Answer) -> String {
         );
     };
     let question = match subject.what {
+        What::Split { .. } => "Why are there two clusters?".to_owned(),
         What::Leader { .. } => "Why did we lose the leader?".to_owned(),
         What::Lease { id, .. } => format!("Why did lease {} end?", words::lease(id)),
     };

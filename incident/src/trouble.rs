@@ -49,11 +49,13 @@ pub enum Cause {
     SlowNetwork,
     /// A member has left the cluster through `--force-new-cluster`.
     Forced,
+    /// Members were restored from a backup while their cluster went on.
+    Restored,
 }
 
 impl Cause {
     /// All causes, with their names in files and in JSON.
-    pub const NAMES: [(&str, Cause); 16] = [
+    pub const NAMES: [(&str, Cause); 17] = [
         ("partition", Cause::Partition),
         ("one_way_loss", Cause::OneWayLoss),
         ("network", Cause::Network),
@@ -70,6 +72,7 @@ impl Cause {
         ("revoked", Cause::Revoked),
         ("slow_network", Cause::SlowNetwork),
         ("forced", Cause::Forced),
+        ("restored", Cause::Restored),
     ];
 
     pub fn name(self) -> &'static str {

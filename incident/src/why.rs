@@ -1,9 +1,12 @@
-//! Answers why a leader was lost, or why a lease has ended. A cause is named only if the timelines show it.
+//! Answers why a leader was lost, a lease has ended or a cluster has split. A cause is named only if the timelines show it.
 
+mod delay;
 mod gaps;
 mod leader;
 mod lease;
+mod outage;
 mod remedy;
+mod split;
 
 use std::collections::BTreeSet;
 
@@ -17,6 +20,7 @@ pub use gaps::{breaks, founded_ms, gaps};
 pub use leader::leader;
 pub(crate) use lease::Holder;
 pub use lease::{ended_leases, latest_expiry, lease, lease_end};
+pub use split::split;
 
 /// Limit for the entries that an answer quotes.
 const EVIDENCE_MAX: usize = 16;
@@ -38,6 +42,7 @@ pub struct Answer {
     pub changes: Vec<String>,
     /// `None`: nothing has happened.
     pub(crate) subject: Option<Subject>,
+    delay_ms: Option<i64>,
 }
 
 /// What an answer is about.
@@ -53,8 +58,19 @@ pub(crate) struct Subject {
 
 #[derive(Clone, Debug)]
 pub(crate) enum What {
-    Leader { member: Id, successor: Option<Id> },
-    Lease { id: i64, ttl_s: i64, holder: Option<Holder> },
+    Leader {
+        member: Id,
+        successor: Option<Id>,
+    },
+    Lease {
+        id: i64,
+        ttl_s: i64,
+        holder: Option<Holder>,
+    },
+    /// `members`: those that have left the original cluster, the first one first.
+    Split {
+        members: Vec<Id>,
+    },
 }
 
 impl Answer {
@@ -66,6 +82,11 @@ impl Answer {
     /// When the leader was lost, or the lease has ended. `None`: the timelines do not show that.
     pub fn happened_at_ms(&self) -> Option<i64> {
         self.subject.as_ref().map(|subject| subject.at_ms)
+    }
+
+    /// For how long changes of the leader have kept a lease beyond its TTL. `None`: they have not.
+    pub fn delay_ms(&self) -> Option<i64> {
+        self.delay_ms
     }
 
     /// Names troubles as the causes. `member`: the one from whose side they are described.
@@ -136,9 +157,17 @@ pub(crate) fn leader_at(incident: &Incident, at_ms: i64) -> Option<Id> {
     leader::leaderships(&without_forks(incident)).iter().find(|it| it.until_ms > at_ms).map(|it| it.member)
 }
 
-/// The answers that an incident has: about a lease, or else the one that has most probably mattered, and about the
-/// latest loss of a leader. The one that an operator is most likely to need comes first.
+/// The answers that an incident has: about a split brain; about a lease, or else the one that has most probably
+/// mattered; and about the latest loss of a leader. The one that an operator is most likely to need comes first.
 pub fn all(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
+    let mut answers = of_one_cluster(incident, lease_id);
+    if let Some(about_split) = split(incident) {
+        answers.insert(usize::from(lease_id.is_some()), about_split);
+    }
+    answers
+}
+
+fn of_one_cluster(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
     let about_leader = leader(incident, incident.until_ms);
     let Some(id) = lease_id.or_else(|| latest_expiry(incident)) else { return vec![about_leader] };
     let about_lease = lease(incident, id);

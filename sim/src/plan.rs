@@ -34,7 +34,7 @@ use crate::workload::Mix;
 pub use clocks::ClockPlan;
 pub use costs::{Greed, GreedPlan};
 use faults::Draw;
-pub use faults::{CrashPoint, Crashes, Impairment, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
+pub use faults::{CrashPoint, Crashes, Impairment, NetworkPlan, PartitionPlan, Shape, Timing};
 pub use features::Feature;
 pub use membership::{MemberMachine, MembershipPlan};
 pub use memory::LeakPlan;

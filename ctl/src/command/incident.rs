@@ -1,9 +1,11 @@
 //! `incident`: saves the timelines of all members to a file, and turns such a file into a page or a scenario. Only
 //! Holdfast supports it.
 
+use std::env;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use chrono::Utc;
 use holdfast_api::go::system::error_text;
@@ -27,6 +29,8 @@ const FILE_MIB_MAX: u64 = 256;
 /// How far the clock of a member may differ without expiries being left out.
 const CLOCK_MARGIN_MS: i64 = 3_600_000;
 
+const SIMULATOR: &str = "holdfast-sim";
+
 const SINCE: Flag<String> = Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m");
 const UNTIL: Flag<String> = Flag::text("until", "", "end time, in the same form (default: now)");
 const REDACT: Flag<bool> = Flag::bool("redact", "replace keys, users, addresses and the names of members");
@@ -34,6 +38,7 @@ const LEASE: Flag<String> =
     Flag::text("lease", "", "ID of the lease to explain (default: the latest renewed one that has expired)");
 const LEADER: Flag<bool> =
     Flag::bool("leader", "replay the latest loss of the leader, even if a lease has expired");
+const SEEDS: Flag<String> = Flag::text("seeds", "20", "number of simulated runs");
 const OUTPUT: Flag<String> =
     Flag::text("output", "", "file to write (default: next to the incident)").short('o');
 
@@ -42,7 +47,7 @@ pub const SAVE_FLAGS: &[FlagSpec] = &[SINCE.spec, UNTIL.spec, REDACT.spec];
 pub static SPEC: Spec = Spec::holder(
     "incident <subcommand>",
     "Saves the timelines of all members, and explains or replays them",
-    &[&SAVE, &EXPLAIN, &SCENARIO],
+    &[&SAVE, &EXPLAIN, &SCENARIO, &REPLAY],
 )
 .extension()
 .group(Group::ClusterMaintenance);
@@ -72,6 +77,19 @@ pub static SCENARIO: Spec = Spec::leaf(
     |parsed| Box::pin(async { write_scenario(parsed) }),
 )
 .flags(&[LEASE.spec, LEADER.spec, OUTPUT.spec]);
+
+static REPLAY: Spec = Spec::leaf(
+    "replay <filename>",
+    "Saves an incident, replays it with holdfast-sim, and writes the replay as an HTML page",
+    |parsed| Box::pin(replay(parsed)),
+)
+.long(
+    "Saves an incident, replays it with holdfast-sim, and writes the replay as an HTML page.
+
+The scenario and the page get the name of the file, with the extensions .toml and .html.
+holdfast-sim must be next to this program or in the PATH. The exit code is 1 if the replay does not repeat the incident.",
+)
+.flags(&[SINCE.spec, UNTIL.spec, REDACT.spec, LEASE.spec, LEADER.spec, SEEDS.spec]);
 
 /// The part of the timelines that `save` keeps.
 pub struct Selection {
@@ -192,11 +210,60 @@ fn explain(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn write_scenario(parsed: &ParsedArgs) -> CommandResult {
-    let Saved { incident, mut answers, .. } = read(parsed)?;
-    let answer =
-        if parsed.get(LEADER) { why::leader(&incident, incident.until_ms) } else { answers.swap_remove(0) };
-    let text = scenario::write(&incident, &answer).map_err(Exit::error)?;
+    let text = scenario_of(parsed)?;
     let path = output(parsed, "toml")?;
     write(&path, &text)?;
     print_line(&format!("Wrote {0}; replay it with `holdfast-sim incident {0}`", path.display()))
+}
+
+fn scenario_of(parsed: &ParsedArgs) -> Result<String, Exit> {
+    let Saved { incident, mut answers, .. } = read(parsed)?;
+    let answer =
+        if parsed.get(LEADER) { why::leader(&incident, incident.until_ms) } else { answers.swap_remove(0) };
+    scenario::write(&incident, &answer).map_err(Exit::error)
+}
+
+async fn replay(parsed: &ParsedArgs) -> CommandResult {
+    let path = path_of(parsed)?;
+    let [scenario, page] = ["toml", "html"].map(|extension| path.with_extension(extension));
+    if scenario == path || page == path {
+        return Err(Exit::arguments("the name of the incident must not end in .toml or .html"));
+    }
+    let seeds = parsed.get(SEEDS);
+    if !seeds.parse::<u32>().is_ok_and(|count| count > 0) {
+        return Err(Exit::arguments(format!("--seeds must be a number from 1, and is {seeds:?}")));
+    }
+
+    // The evidence is worth keeping even if nothing can replay it.
+    save(parsed).await?;
+    write(&scenario, &scenario_of(parsed)?)?;
+    print_line(&format!("Wrote {}\n", scenario.display()))?;
+
+    let replayed = simulate(simulator().args(["incident", "--seeds", &seeds, "--"]).arg(&scenario))?;
+    let mut explain = simulator();
+    explain.args(["explain", "--output"]).arg(Path::new(".").join(&page)).arg(Path::new(".").join(&scenario));
+    if !simulate(explain.stdout(Stdio::null()))? {
+        return Err(Exit::error(format!("{SIMULATOR} could not write {}", page.display())));
+    }
+    print_line(&format!("\nWrote {}", page.display()))?;
+    if replayed { Ok(()) } else { Err(Exit::error("the replay does not repeat the incident")) }
+}
+
+/// The simulator next to this program, which is of the same release, or else the one in the PATH.
+fn simulator() -> Command {
+    let name = format!("{SIMULATOR}{}", env::consts::EXE_SUFFIX);
+    let beside = env::current_exe().ok().map(|own| own.with_file_name(&name)).filter(|path| path.is_file());
+    Command::new(beside.unwrap_or_else(|| name.into()))
+}
+
+/// Returns whether the simulator has succeeded.
+fn simulate(command: &mut Command) -> Result<bool, Exit> {
+    let status = command.status().map_err(|error| {
+        Exit::error(format!(
+            "run {SIMULATOR}: {}; install it next to this program or in the PATH, or replay the scenario elsewhere \
+             with `{SIMULATOR} incident`",
+            error_text(&error)
+        ))
+    })?;
+    Ok(status.success())
 }

@@ -26,6 +26,7 @@ pub fn of(incident: &Incident, subject: &Subject) -> Picture {
     lanes.sort_by(|one, other| one.name.cmp(&other.name));
 
     let label = match &subject.what {
+        What::Split { .. } => "the cluster splits",
         What::Leader { .. } => "leadership lost",
         What::Lease { holder: None, .. } => "lease ends",
         What::Lease { id, holder: Some(holder), .. } => {

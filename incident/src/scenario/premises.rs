@@ -1,5 +1,6 @@
 //! What a scenario contains although the timelines do not show it. A replay prints these sentences with its result.
 
+use crate::go_client::{RENEWAL_CHECK_MS, renewal_interval_ms};
 use crate::incident::Incident;
 use crate::trouble::{Cause, ONGOING, Trouble};
 use crate::why::{Subject, What, unknown_voters};
@@ -65,15 +66,15 @@ pub fn assumptions(incident: &Incident, subject: &Subject, troubles: &[Trouble])
     let timings = || runs().map(|run| (run.election_ms, run.heartbeat_ms));
     let has_learner = incident.members_at(subject.at_ms).iter().any(|peer| peer.is_learner);
     let lacks_renewal = matches!(&subject.what, What::Lease { holder: Some(holder), .. } if !holder.is_exact);
+    let is_other_client = matches!(&subject.what, What::Lease { ttl_s, holder: Some(holder), .. }
+        if holder.interval_ms.is_some_and(|ms| ms > renewal_interval_ms(*ttl_s) + RENEWAL_CHECK_MS));
     let all = [
+        (is_other_client, "The holder renews more often than the real one has last done."),
         (has(Cause::Overload), "A member that was too busy does not run at all."),
         (has(Cause::SlowNetwork), "A slow link always has its longest delay, half of it in each direction."),
         (timings().min() != timings().max(), "All members have the longest election timeout of any."),
         (has_learner, "The learners make no difference, and are left out."),
-        (
-            lacks_renewal,
-            "The holder has renewed the lease shortly before the fault. Its last renewal is not recorded.",
-        ),
+        (lacks_renewal, "The fault begins just before a renewal is due. The last one is not recorded."),
     ];
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
 }

@@ -57,7 +57,7 @@ pub fn breaks(incident: &Incident, since_ms: i64) -> Vec<String> {
     let names = incident.names();
     let forced =
         forced::starts(incident).into_iter().filter(|start| start.is_fork || start.at_ms >= since_ms);
-    let forced = forced.map(|ForcedStart { member, at_ms, is_fork }| {
+    let forced = forced.map(|ForcedStart { member, at_ms, is_fork, .. }| {
         let start = format!("{} was started with --force-new-cluster at {}", names.of(member), date_and_time(at_ms));
         if is_fork {
             format!("{start}, and is a cluster of its own with other data. Answers are about the other members.")

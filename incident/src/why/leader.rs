@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gaps::{begin_ms, gaps, unknown_voters};
+use super::outage::{Outage, is_absence};
 use super::remedy::{ONE_AT_A_TIME, remedy};
 use super::{Answer, Subject, What, downed};
 use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, is_about_certificate};
@@ -13,6 +14,9 @@ use crate::words::{date_and_time, duration, hand_over, printable, time};
 
 const REMOVED: &str = "It was removed from the cluster.";
 const PROXY: &str = "The restart of a proxy between the members can do that.";
+
+/// Limit for the time between the returns of members that have ended together.
+const RETURNS_MS_MAX: i64 = 3_600_000;
 
 /// The time in which one member has led.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +117,7 @@ fn is_running(incident: &Incident, member: Id) -> bool {
     incident.timeline(member).is_some_and(|timeline| timeline.clock_ahead_ms.is_some())
 }
 
-fn voters(incident: &Incident, at_ms: i64) -> BTreeSet<Id> {
+pub fn voters(incident: &Incident, at_ms: i64) -> BTreeSet<Id> {
     incident.members_at(at_ms).iter().filter(|peer| !peer.is_learner).map(|peer| peer.id).collect()
 }
 
@@ -134,7 +138,16 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     let troubles = trouble::find(incident, from_ms.max(lost.from_ms), lost.until_ms);
     let timings = incident.timings_at(lost.until_ms);
     let shortest_ms = timings.values().map(|(election_ms, _)| *election_ms).min().unwrap_or(election_ms);
-    let blamed = explain(incident, lost, &troubles, shortest_ms - 3 * heartbeat_ms, &mut answer);
+    let notable_ms = shortest_ms - 3 * heartbeat_ms;
+    let mut blamed = explain(incident, lost, &troubles, notable_ms, &mut answer);
+    let outage = outage(incident, lost, next, &blamed, notable_ms);
+    if let Some(outage) = &outage {
+        let others: Vec<Trouble> =
+            outage.troubles.iter().filter(|it| it.member != lost.member).cloned().collect();
+        answer.sentences.insert(0, outage.sentence(incident));
+        answer.blame(incident, lost.member, &others);
+        blamed.extend(others);
+    }
     if shortest_ms < election_ms {
         let impatient = timings.iter().filter(|(_, (ms, _))| *ms == shortest_ms).map(|(member, _)| *member);
         answer.sentences.push(format!(
@@ -148,6 +161,9 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     answer.sentences.push(succession(incident, lost, next, &blamed));
     if let Some(cause) = answer.causes.first().copied() {
         answer.remedy = leader_remedy(incident, cause, &blamed, shortest_ms);
+        if outage.is_some() {
+            answer.advise_on_outage();
+        }
         let own = (cause == Cause::Shutdown && blamed.is_empty()).then_some(lost.member);
         answer.report_restart_loops(incident, downed(&blamed).chain(own), lost.until_ms);
     }
@@ -157,6 +173,13 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
         answer.sentences.insert(1, sentence);
         answer.remedy = Some(format!("{remedy} {ONE_AT_A_TIME}"));
     }
+    let subject = subject(incident, lost, next, &blamed);
+    answer.about(incident, subject)
+}
+
+fn subject(incident: &Incident, lost: Leadership, next: Option<&Leadership>, blamed: &[Trouble]) -> Subject {
+    let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
+    let from_ms = lost.until_ms - 3 * election_ms;
     let starts = blamed.iter().map(|it| it.from_ms).filter(|at_ms| *at_ms >= from_ms - 60_000);
     let ends = blamed.iter().map(|it| it.until_ms).chain(next.map(|next| next.from_ms));
     let until_ms = ends.filter(|at_ms| *at_ms != ONGOING).max().unwrap_or(0).max(lost.until_ms) + election_ms;
@@ -164,7 +187,41 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     let forced_ms = next.and_then(|next| forced_ms(&forced::starts(incident), &lost, next));
     let from_ms = forced_ms.map_or(from_ms, |at_ms| from_ms.min(at_ms - 1));
     let what = What::Leader { member: lost.member, successor: next.map(|next| next.member) };
-    answer.about(incident, Subject { at_ms: lost.until_ms, from_ms, until_ms, what })
+    Subject { at_ms: lost.until_ms, from_ms, until_ms, what }
+}
+
+/// The outage of which the absence of a leader was a part. `blamed`: the troubles that have cost it the leadership.
+fn outage(
+    incident: &Incident,
+    lost: Leadership,
+    next: Option<&Leadership>,
+    blamed: &[Trouble],
+    notable_ms: i64,
+) -> Option<Outage> {
+    let own = blamed.iter().rfind(|it| it.member == lost.member && is_absence(it))?;
+    let next_ms = next.map_or(incident.until_ms, |next| next.from_ms);
+    let follows_again = |it: &Trouble| {
+        let follows = Event::Leader { term: lost.term, leader: Some(lost.member) };
+        incident.entries().any(|(member, entry)| {
+            member == it.member && entry.at_ms >= it.until_ms && entry.event == follows
+        })
+    };
+    // Nobody sees when members end together, so they may return at any times before the next election.
+    let is_concurrent = |it: &Trouble| {
+        it.from_ms < own.until_ms.min(next_ms) && it.until_ms > own.from_ms
+            || !(own.is_start_known && it.is_start_known)
+                && it.from_ms < next_ms
+                && !follows_again(it)
+                && it.cause.is_down()
+    };
+
+    let from_ms = (lost.from_ms + 1).max(own.from_ms - RETURNS_MS_MAX);
+    let mut troubles = trouble::find(incident, from_ms, next_ms.min(own.from_ms + RETURNS_MS_MAX));
+    troubles.retain(|it| {
+        it.member != lost.member && is_concurrent(it) && (it.cause.is_down() || it.gap_ms() >= notable_ms)
+    });
+    troubles.push(own.clone());
+    Outage::of(incident, lost.until_ms, troubles)
 }
 
 /// A setting that looks like a fault of the network.
@@ -456,14 +513,17 @@ fn leader_remedy(incident: &Incident, cause: Cause, blamed: &[Trouble], election
     // A longer timeout also delays the recovery from each real failure, so it is advice only for short troubles.
     // Messages that were perhaps only delayed do not show for how long the network was slow.
     if !(election_ms + 1..=5 * election_ms).contains(&longest_ms)
+        || blamed.iter().any(|it| it.cause.is_down())
         || cause.is_down()
         || cause == Cause::Network
     {
         return Some(check);
     }
+    // A follower has last heard its leader up to a heartbeat before the trouble, and hears it again a heartbeat after.
+    let (_, heartbeat_ms) = incident.timing_at(blamed.first()?.from_ms);
     Some(format!(
         "{check} An election timeout above {} would have kept the leader; it is {}. {ONE_AT_A_TIME}",
-        duration(longest_ms),
+        duration(longest_ms + 2 * heartbeat_ms),
         duration(election_ms)
     ))
 }

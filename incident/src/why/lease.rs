@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::delay::prolonged_since_ms;
 use super::gaps::{gaps, unknown_voters};
 use super::leader::leaderships;
+use super::outage::Outage;
 use super::remedy::remedy;
 use super::{Answer, Subject, What, downed};
 use crate::event::{Event, Id, LeaseEnd, Renewals};
 use crate::forced::without_forks;
+use crate::go_client::{renewal_interval_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
 use crate::words::{self, date_and_time, duration, time};
@@ -43,6 +46,10 @@ pub struct Holder {
     pub interval_ms: Option<i64>,
     /// The first attempt after the last renewal.
     pub tried_ms: Option<i64>,
+    /// A later renewal, which has waited at the member for so long that the holder must have given up.
+    stale_ms: Option<i64>,
+    /// Whether a restart may have erased later renewals, although elections suffice to explain the life of the lease.
+    pub(super) is_earliest: bool,
     /// Its address and user, as in `words::client`.
     client: String,
 }
@@ -134,14 +141,25 @@ pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
     let (election_ms, _) = incident.timing_at(ended_ms);
     let mut expiry = Expiry { incident, end, ended_ms, ttl_ms, election_ms, troubles: Vec::new() };
     let holder = expiry.holder().filter(|holder| !expiry.is_outdated(holder));
+    let holder = holder.map(|holder| expiry.with_earliest_renewal(expiry.without_stale_renewal(holder)));
     let renewed_ms = holder.as_ref().filter(|holder| holder.is_exact).map(|holder| holder.renewed_ms);
     let from_ms =
         renewed_ms.unwrap_or(ended_ms - ttl_ms - EXPIRY_DELAY_ELECTIONS * election_ms).min(ended_ms);
+    let stalled_ms =
+        holder.as_ref().filter(|holder| holder.stale_ms.is_some()).map(|holder| holder.renewed_ms);
+    let from_ms = stalled_ms.unwrap_or(from_ms);
     expiry.troubles = trouble::find(incident, from_ms, ended_ms);
     let blamed = match &holder {
         Some(holder) => expiry.explain(holder, &mut answer),
         None => expiry.explain_without_holder(from_ms, &mut answer),
     };
+    if let Some(holder) =
+        holder.as_ref().filter(|it| it.is_exact && expiry.unknown_since(it.renewed_ms).is_empty())
+    {
+        answer.report_delay(incident, holder, ended_ms, ttl_ms);
+    }
+
+    let from_ms = blamed.iter().filter(|_| renewed_ms.is_none()).map(|it| it.from_ms).fold(from_ms, i64::min);
     let ends = blamed.iter().map(|it| it.until_ms).chain(holder.as_ref().and_then(|holder| holder.tried_ms));
     let until_ms = ends.filter(|at_ms| *at_ms != ONGOING).max().unwrap_or(0).max(ended_ms) + election_ms;
     answer.about(incident, Subject { at_ms: ended_ms, from_ms, until_ms, what: what(holder) })
@@ -210,6 +228,8 @@ impl Expiry<'_> {
             is_renewed: is_forwarded || own().any(|seen| seen.is_renewed),
             interval_ms: own().filter_map(|seen| seen.interval_ms).next_back(),
             tried_ms: tried.map(|(at_ms, _)| at_ms.max(renewed_ms)),
+            stale_ms: None,
+            is_earliest: false,
             client: own().rfind(|seen| seen.confirmed_ago_ms.is_some()).map_or(String::new(), words::client),
         })
     }
@@ -224,6 +244,50 @@ impl Expiry<'_> {
             && self.unknown_since(holder.renewed_ms).contains(&last.member)
     }
 
+    /// A member that wakes up still performs the renewal that has waited for it. If the holder has sent no other, and
+    /// has had to wait for most of a TTL, it had given up.
+    fn without_stale_renewal(&self, holder: Holder) -> Holder {
+        let recovery_ms = 3 * self.election_ms;
+        let patience_ms = self.ttl_ms - renewal_interval_ms(self.end.ttl_s);
+        let troubles = trouble::find(self.incident, holder.renewed_ms - recovery_ms, holder.renewed_ms);
+        let has_kept_it = |it: &&Trouble| {
+            let is_own = it.member == holder.member || it.peer == Some(holder.member);
+            let is_over = it.until_ms <= holder.renewed_ms + self.election_ms;
+            is_own && is_over && !it.cause.is_down() && it.gap_ms() >= patience_ms
+        };
+        match troubles.iter().find(has_kept_it) {
+            Some(trouble) if holder.is_renewed && holder.is_exact => Holder {
+                renewed_ms: trouble.from_ms - renewal_interval_ms(self.end.ttl_s),
+                is_exact: false,
+                tried_ms: None,
+                stale_ms: Some(holder.renewed_ms),
+                ..holder
+            },
+            _ => holder,
+        }
+    }
+
+    /// Restarts of leaders prolong a lease, and also erase its renewals. If several have kept it up to its end, and none
+    /// was long enough to hinder the holder, the last renewal is taken to be the earliest one that is possible.
+    fn with_earliest_renewal(&self, holder: Holder) -> Holder {
+        if holder.is_exact || holder.stale_ms.is_some() {
+            return holder;
+        }
+        let Some(first_ms) = prolonged_since_ms(self.incident, holder.renewed_ms, self.ended_ms, self.ttl_ms)
+        else {
+            return holder;
+        };
+
+        let renewed_ms = holder.renewed_ms.max(first_ms - self.ttl_ms);
+        let troubles = trouble::find(self.incident, renewed_ms, self.ended_ms);
+        let own = troubles.iter().filter(|it| it.member == holder.member || it.peer == Some(holder.member));
+        let hindered_ms = own.map(|it| it.lasts_ms().min(self.ttl_ms)).sum::<i64>();
+        if hindered_ms >= self.ms(LONGEST_INTERVAL) || troubles.iter().any(|it| !it.is_start_known) {
+            return holder;
+        }
+        Holder { renewed_ms, is_exact: true, is_earliest: true, ..holder }
+    }
+
     /// The voters whose entries are missing between a time and the expiry.
     fn unknown_since(&self, from_ms: i64) -> BTreeSet<Id> {
         unknown_voters(self.incident, from_ms, self.ended_ms, true)
@@ -234,16 +298,7 @@ impl Expiry<'_> {
         let names = self.incident.names();
         let member = names.of(holder.member);
         let unknown = self.unknown_since(holder.renewed_ms);
-        let client = &holder.client;
-        let at = time(holder.renewed_ms);
-        answer.sentences.push(match (holder.is_renewed, holder.is_exact) {
-            (false, _) if unknown.is_empty() => {
-                format!("Its holder{client} received it at {at} from {member}, and never renewed it.")
-            }
-            (false, _) => format!("Its holder{client} received it at {at} from {member}."),
-            (true, true) => format!("Its holder{client} last renewed it at {at}, through {member}."),
-            (true, false) => format!("Its holder{client} renewed it through {member} from {at} on."),
-        });
+        answer.sentences.push(self.last_renewal(holder, unknown.is_empty()));
         let in_time = holder.tried_ms.filter(|at_ms| *at_ms <= self.ended_ms);
         if let Some(tried_ms) = in_time {
             answer.sentences.push(format!(
@@ -263,15 +318,23 @@ impl Expiry<'_> {
             let is_new_cause = |it: &&Trouble| it.overlaps(outage.start, middle_ms) && !blamed.contains(it);
             blamed.extend(self.troubles.iter().filter(is_new_cause).cloned().collect::<Vec<_>>());
         }
+        let unseen = self.unseen_outage(holder).filter(|_| outage.is_none());
+        if let Some(unseen) = &unseen {
+            answer.sentences.push(unseen.sentence(self.incident));
+            answer.sentences.push(
+                "No renewal arrived afterwards, and clients give a lease up after one TTL without one."
+                    .to_owned(),
+            );
+            blamed.clone_from(&unseen.troubles);
+        }
+
         answer.blame(self.incident, holder.member, &blamed);
         if let Some(cause) = answer.causes.first().copied() {
             answer.remedy = remedy(self.incident, cause, &blamed);
             answer.report_restart_loops(self.incident, downed(&blamed), self.ended_ms);
-            if cause != Cause::Forced && outage.is_none() && self.incident.members_at(self.ended_ms).len() > 1
-            {
-                answer.advise(
-                    "Give the holder the endpoints of all members, so that it can switch to another one.",
-                );
+            if cause != Cause::Forced {
+                let until_ms = outage.map(|outage| outage.end).or(unseen.map(|_| blamed[0].until_ms));
+                answer.advise_holder(self.incident, holder.member, &blamed, until_ms);
             }
         } else if outage.is_some()
             || in_time.is_some()
@@ -297,6 +360,43 @@ impl Expiry<'_> {
             self.blame_holder(holder.tried_ms.map(|late_ms| (holder.renewed_ms, late_ms)), answer);
         }
         blamed
+    }
+
+    /// `is_complete`: no entries are missing since then.
+    fn last_renewal(&self, holder: &Holder, is_complete: bool) -> String {
+        let member = self.incident.names().of(holder.member);
+        let client = &holder.client;
+        if let Some(stale_ms) = holder.stale_ms {
+            return format!(
+                "A renewal from its holder{client} had to wait at {member} until {}, and no other followed. Clients \
+                 give a lease up after one TTL without a response, so the lock was lost before the lease expired.",
+                time(stale_ms)
+            );
+        }
+
+        let at = time(holder.renewed_ms);
+        match (holder.is_renewed, holder.is_exact) {
+            (false, _) if is_complete => {
+                format!("Its holder{client} received it at {at} from {member}, and never renewed it.")
+            }
+            (false, _) => format!("Its holder{client} received it at {at} from {member}."),
+            (true, true) if holder.is_earliest => format!(
+                "Its holder{client} last renewed it through {member}, at {at} or later; a restart has erased the time."
+            ),
+            (true, true) => format!("Its holder{client} last renewed it at {at}, through {member}."),
+            (true, false) => format!("Its holder{client} renewed it through {member} from {at} on."),
+        }
+    }
+
+    /// The latest end of a majority that nobody was left to see, if the holder has not renewed its lease since.
+    fn unseen_outage(&self, holder: &Holder) -> Option<Outage> {
+        let from_ms = holder
+            .renewed_ms
+            .max(self.ended_ms - 2 * (self.ttl_ms + EXPIRY_DELAY_ELECTIONS * self.election_ms));
+        let mut troubles = trouble::find(self.incident, from_ms, self.ended_ms);
+        troubles.retain(|it| it.cause.is_down() && it.until_ms > holder.renewed_ms);
+        let is_unseen = troubles.iter().any(|it| !it.is_start_known);
+        Outage::of(self.incident, self.ended_ms, troubles).filter(|_| is_unseen && !holder.is_exact)
     }
 
     /// The time without a leader that has left the holder no chance to renew within its TTL, if there was one.
@@ -346,10 +446,16 @@ impl Expiry<'_> {
             in_span().filter(concerns_member).partition(|it| it.cause == Cause::SlowNetwork);
         // A holder that has had a turn before or after a series, and has not used it, was not kept from renewing by it.
         let last_turn_ms = holder.renewed_ms + self.ms(LONGEST_INTERVAL) + self.ms(TOLERANCE);
+        // The holder gives up after a TTL, even if a new leader has prolonged its lease.
+        let given_up_ms = match holder.stale_ms {
+            Some(_) => holder.renewed_ms,
+            None if holder.is_exact => holder.renewed_ms + self.ttl_ms - self.ms(TOLERANCE),
+            None => ONGOING,
+        };
         let mut all = self.series(&own);
         all.retain(|it| {
             (it.from_ms <= last_turn_ms || !holder.is_exact)
-                && it.until_ms >= self.ended_ms - self.ms(LONGEST_INTERVAL)
+                && it.until_ms >= given_up_ms.min(self.ended_ms - self.ms(LONGEST_INTERVAL))
         });
         let are_possible = !all.is_empty() || !slow.is_empty();
         let long = all.into_iter().filter(|it| it.troubled_ms >= self.ms(USUAL_INTERVAL));
@@ -419,12 +525,10 @@ impl Expiry<'_> {
              or it renews too rarely.",
             time(late_ms)
         ));
-        // The next pause may begin just before a renewal is due.
-        let ttl_ms = (late_ms - renewed_ms) * WHOLE_TTL.0 / (WHOLE_TTL.0 - USUAL_INTERVAL.0);
         answer.advise(&format!(
             "Check the holder for pauses, such as garbage collection, and its network. \
-             A client that renews after a third of its TTL needs a TTL above {} to outlast such a silence.",
-            duration(ttl_ms)
+             A client that renews after a third of its TTL needs a TTL of {} s to outlast such a silence.",
+            ttl_to_outlast_s(late_ms - renewed_ms)
         ));
     }
 }

@@ -3,13 +3,19 @@
 use super::Answer;
 use super::gaps::former_members;
 use crate::event::{Event, Id};
+use crate::go_client::{reconnection_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
-use crate::trouble::{Cause, Trouble};
+use crate::trouble::{Cause, ONGOING, Trouble};
 use crate::words::time;
 
 /// Follows each remedy that needs a restart.
 pub const ONE_AT_A_TIME: &str =
     "To change a setting, restart one member at a time, and only while all others are healthy.";
+
+const SWITCHES: &str = "Give the holder the endpoints of all members, so that it can switch to another one. It does \
+    so when its connection is closed; a machine that vanishes closes none.";
+const STAYS: &str = "More endpoints alone would not have helped: etcd's client stays with a member that does not \
+    answer, unless it has keepalives (DialKeepAliveTime), and these need more than 10 s.";
 
 /// So many restarts, within this time before or after an incident, are a loop. Kubernetes waits for up to five minutes
 /// before each.
@@ -40,9 +46,9 @@ pub fn remedy(incident: &Incident, cause: Cause, blamed: &[Trouble]) -> Option<S
             "Check the system's log for the out-of-memory killer, a failed liveness probe or a restart of the machine."
         }
         Cause::Failed => "The log of the member has the error and its remedy.",
-        Cause::Forced => {
+        Cause::Forced | Cause::Restored => {
             "Let clients use only one of the two clusters. Save a snapshot of each before you stop a member, since \
-             each may have writes that the other lacks."
+             each may have writes that the other lacks. `holdfastctl why split` lists them."
         }
         Cause::Unreachable => return for_missing_timeline(incident, blamed).map(str::to_owned),
         Cause::Shutdown | Cause::Transfer | Cause::Removed | Cause::SilentHolder | Cause::Revoked => {
@@ -79,6 +85,42 @@ impl Answer {
     pub(super) fn advise(&mut self, sentence: &str) {
         self.remedy =
             Some(self.remedy.take().map_or(sentence.to_owned(), |first| format!("{first} {sentence}")));
+    }
+
+    /// Adds what would have kept the session of etcd's Go client at `member` through these troubles. `outage_until_ms`:
+    /// the cluster had no leader until then, so no other member could have served the client.
+    pub(super) fn advise_holder(
+        &mut self,
+        incident: &Incident,
+        member: Id,
+        blamed: &[Trouble],
+        outage_until_ms: Option<i64>,
+    ) {
+        let own = || blamed.iter().filter(|it| it.member == member && it.peer.is_none());
+        let has_ended = own().any(|it| it.cause.is_down());
+        let from_ms = blamed.iter().map(|it| it.from_ms).min().unwrap_or_default();
+        if outage_until_ms.is_none() && incident.members_at(from_ms).len() > 1 {
+            if own().any(|it| matches!(it.cause, Cause::Paused | Cause::Overload)) {
+                self.advise(STAYS);
+            } else if has_ended && blamed.iter().all(|it| it.member == member && it.cause.is_down()) {
+                self.advise(SWITCHES);
+            }
+        }
+
+        // A member needs some time to find the leader again.
+        let recovery_ms = 2 * incident.timing_at(from_ms).0;
+        let until_ms = blamed.iter().map(|it| it.until_ms).chain(outage_until_ms).max().unwrap_or(ONGOING);
+        if until_ms == ONGOING {
+            self.advise("No TTL outlasts a fault that does not end.");
+        } else if blamed.iter().any(|it| !it.is_start_known) {
+            self.advise("Only a TTL of three times the whole outage would have kept the lease; its length is unknown.");
+        } else {
+            let silence_ms = if has_ended { reconnection_ms(until_ms - from_ms) } else { until_ms - from_ms };
+            let ttl_s = ttl_to_outlast_s(silence_ms + recovery_ms);
+            self.advise(&format!(
+                "With a TTL of {ttl_s} s, etcd's client outlasts such a fault at the same member."
+            ));
+        }
     }
 
     /// Reports those of these members that have restarted again and again around a time.

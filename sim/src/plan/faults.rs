@@ -110,8 +110,6 @@ pub struct NetworkPlan {
     pub hostile: f64,
     /// Whether every message is encoded and decoded on its way.
     pub passes_bytes: bool,
-    /// Only incidents have them.
-    pub slow_links: Vec<SlowLink>,
     /// Those that steps have begun and not ended yet.
     pub impairments: Vec<Impairment>,
 }
@@ -126,27 +124,14 @@ pub struct Impairment {
     pub fault: LinkFault,
 }
 
-/// A span of time in which the messages between two members take half of a round trip longer.
-#[derive(Clone, Debug, Default)]
-pub struct SlowLink {
-    pub ends: [usize; 2],
-    pub from_ns: u64,
-    pub lasts_ns: u64,
-    pub round_trip_ns: u64,
-}
-
 impl NetworkPlan {
-    /// The additional delay of a message that is sent at this time.
-    pub fn slowness_ns(&self, from: usize, to: usize, at_ns: u64) -> u64 {
-        let slow = self.slow_links.iter().filter(|link| {
-            (link.ends == [from, to] || link.ends == [to, from])
-                && (link.from_ns..link.from_ns + link.lasts_ns).contains(&at_ns)
-        });
+    /// The additional delay of a message that is sent now.
+    pub fn slowness_ns(&self, from: usize, to: usize) -> u64 {
         let delays_ns = self.faults_of(from, to).map(|fault| match fault {
             LinkFault::Delay(adds_ns) => adds_ns,
             LinkFault::Loss(_) => 0,
         });
-        slow.map(|link| link.round_trip_ns / 2).max().unwrap_or(0) + delays_ns.sum::<u64>()
+        delays_ns.sum()
     }
 
     pub fn faults_of(&self, from: usize, to: usize) -> impl Iterator<Item = LinkFault> {
@@ -340,7 +325,6 @@ impl Draw<'_> {
             missed_evidence: 0.0,
             false_evidence: 0.0,
             passes_bytes: rng.chance(0.125),
-            slow_links: Vec::new(),
             impairments: Vec::new(),
         };
         if self.profile == Profile::StaleReads {

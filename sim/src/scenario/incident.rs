@@ -1,55 +1,56 @@
-//! The table `[incident]`, which makes a scenario the replay of something that has happened in a real cluster.
+//! The table `[incident]`, which says what a scenario must repeat of something that has happened in a real cluster.
 //!
-//! Before the time 0 of such a scenario, member 0 becomes the leader and the holder receives its lease. After the last
-//! fault, the run continues until that lease could have expired.
+//! Before the time 0 of such a scenario, member 0 becomes the leader. After the last step, the run continues until the
+//! lease of the first holder could have expired.
+
+mod former;
 
 use holdfast_core::base::{LeaseId, MemberId};
-use holdfast_core::request::{LeaseGrantRequest, PutRequest, Request};
+use holdfast_core::request::Request;
 use holdfast_incident::Cause;
+use holdfast_incident::go_client::{reconnection_ms, renewal_interval_ms};
+use holdfast_incident::scenario::Kind;
 use holdfast_scenarios::fields::Fields;
-use holdfast_scenarios::format::{FLAG, List, Number, OneOf, TEXT, TIME};
+use holdfast_scenarios::format::{List, OneOf, TEXT, TIME};
 use holdfast_scenarios::table::{FileError, Read};
-use holdfast_scenarios::{Action, Condition, Down, MemberRef, ScenarioStep, StepRequest, When};
+use holdfast_scenarios::{
+    Action, Condition, Down, Holder, HolderFault, MemberGroup, MemberRef, ScenarioStep, StepRequest, When,
+};
 
-use crate::plan::{MS, Plan, SECOND, SlowLink};
+use crate::plan::{MS, Plan, SECOND};
+use crate::world::holders::FIRST_LEASE;
 
-/// The lease of the holder.
-pub const LEASE: LeaseId = LeaseId(1);
+/// The lease of the first holder.
+pub const LEASE: LeaseId = LeaseId(FIRST_LEASE);
 
-/// Limit for a TTL and for the time of a step. A simulated day takes about ten seconds.
-const TIME_S_MAX: u64 = 86_400;
-
-const RENEWALS_MAX: u64 = 100_000;
+/// Limit for a TTL and for the time of a step.
+pub const TIME_S_MAX: u64 = 86_400;
 
 /// The bounds of an election timeout, in heartbeats. etcd refuses a shorter one.
-const ELECTION_TICKS: std::ops::RangeInclusive<u64> = 5..=1000;
+pub const ELECTION_TICKS: std::ops::RangeInclusive<u64> = 5..=1000;
 
-/// What has happened in an incident, besides its faults.
+/// Election timeouts in which a new cluster has a leader, and in which a cluster has reacted to its last fault.
+const START_ELECTIONS: u64 = 10;
+const REACTION_ELECTIONS: u64 = 6;
+
+/// A step that comes this much earlier than a renewal is still before it.
+const JUST_BEFORE_NS: u64 = 30 * MS;
+
+/// What has happened in an incident, besides its steps.
 #[derive(Clone, Debug)]
 pub struct IncidentTable {
-    /// The names of the real members, by number.
-    pub names: Vec<String>,
+    pub kind: Kind,
     pub cause: Cause,
-    /// `None`: member 0 has lost the leadership. Otherwise the lease of this client has expired.
-    pub holder: Option<Holder>,
+    /// For how long the lease has outlived its TTL.
+    pub late_by_ns: Option<u64>,
     /// Sentences about what the timelines have left open, and about what the file simplifies.
     pub guesses: Vec<String>,
     pub assumptions: Vec<String>,
+    /// What the keys of earlier releases mean.
+    former_steps: Vec<Timed>,
+    variation: Variation,
     /// The place of the table in its file.
     place: usize,
-}
-
-/// A client that renews a lease at fixed times through one member, whatever the results are.
-#[derive(Clone, Debug, Default)]
-pub struct Holder {
-    member: usize,
-    ttl_s: u64,
-    every_ns: u64,
-    /// The time of one renewal.
-    renews_at_ns: u64,
-    /// Whether that is the last one, or the last one before `resumes_at_ns`.
-    stops: bool,
-    resumes_at_ns: Option<u64>,
 }
 
 /// Settings that replace those of a scenario with the table `[incident]`.
@@ -58,36 +59,33 @@ pub struct Variation {
     pub election_ns: Option<u64>,
     pub ttl_s: Option<u64>,
     pub members: Option<usize>,
+    /// Gives the first holder bad luck: the first fault begins after this percentage of the time between two renewals,
+    /// and gRPC connects as late as it can to a member that was down.
+    pub unlucky_at: Option<u64>,
 }
 
-impl Holder {
-    fn fields(&mut self, f: &mut Fields<'_>, members: usize) -> Read<()> {
-        f.need("member", Number(0, members as u64 - 1), &mut self.member)?;
-        f.need("ttl", Number(1, TIME_S_MAX), &mut self.ttl_s)?;
-        f.need("every", TIME, &mut self.every_ns)?;
-        f.need("renews_at", TIME, &mut self.renews_at_ns)?;
-        f.field("stops", FLAG, &mut self.stops)?;
-        f.option("resumes_at", TIME, &mut self.resumes_at_ns)
-    }
+/// A step with the earliest time at which it can happen. A holder may start before the time 0.
+#[derive(Clone, Debug)]
+struct Timed {
+    at_ns: i64,
+    step: ScenarioStep,
+}
 
-    /// Changes the TTL. Clients renew after a fixed part of it.
-    fn set_ttl(&mut self, ttl_s: u64) {
-        self.every_ns = (self.every_ns / self.ttl_s).saturating_mul(ttl_s);
-        self.ttl_s = ttl_s;
+impl Timed {
+    fn new(at_ns: i64, action: Action) -> Timed {
+        Timed { at_ns, step: ScenarioStep { when: When::At(0), action, ..ScenarioStep::new(0) } }
     }
+}
 
-    /// The times of its renewals before `end_ns`.
-    fn renewals(&self, end_ns: u64) -> impl Iterator<Item = u64> {
-        let every_ns = self.every_ns.max(MS);
-        let from = move |first_ns: u64, end_ns: u64| (first_ns..end_ns).step_by(every_ns as usize);
-        let last_ns = if self.stops { self.renews_at_ns + 1 } else { end_ns };
-        let resumes_ns = self.resumes_at_ns.filter(|_| self.stops).unwrap_or(end_ns);
-        from(self.renews_at_ns % every_ns, last_ns).chain(from(resumes_ns, end_ns))
-    }
+/// The holder that an incident is about.
+pub fn first_holder(plan: &Plan) -> Option<&Holder> {
+    plan.script
+        .iter()
+        .find_map(|step| if let Action::Holder(holder) = &step.action { Some(holder) } else { None })
 }
 
 impl IncidentTable {
-    /// Reads the table if the file has it, and applies the variation to it and to the plan.
+    /// Reads the table if the file has it, and applies another election timeout to the plan.
     pub(super) fn read(
         f: &mut Fields<'_>,
         plan: &mut Plan,
@@ -96,32 +94,29 @@ impl IncidentTable {
         if !f.has("incident") {
             return Ok(None);
         }
-        let place = f.place_of("incident");
         let mut table = IncidentTable {
-            names: Vec::new(),
+            kind: Kind::Leader,
             cause: Cause::Network,
-            holder: None,
+            late_by_ns: None,
             guesses: Vec::new(),
             assumptions: Vec::new(),
-            place,
+            former_steps: Vec::new(),
+            variation,
+            place: f.place_of("incident"),
         };
         f.table("incident", |f| {
-            f.field("names", List(TEXT), &mut table.names)?;
+            if f.has("holder") {
+                table.kind = Kind::LostLock;
+            }
+            f.set("event", OneOf(&Kind::NAMES), &mut table.kind)?;
             f.need("cause", OneOf(&Cause::NAMES), &mut table.cause)?;
+            f.option("late_by", TIME, &mut table.late_by_ns)?;
             f.field("guesses", List(TEXT), &mut table.guesses)?;
             f.field("assumptions", List(TEXT), &mut table.assumptions)?;
-            f.each("slow", |f| {
-                slow_link(f, plan.members.len()).map(|link| plan.network.slow_links.push(link))
-            })?;
-            f.table("holder", |f| table.holder.insert(Holder::default()).fields(f, plan.members.len()))
+            table.former_steps = former::read(f, plan)?;
+            Ok(())
         })?;
-        if let Some(ttl_s) = variation.ttl_s {
-            if !(1..=TIME_S_MAX).contains(&ttl_s) {
-                return Err(table.error(format!("a TTL must be from 1 to {TIME_S_MAX} seconds")));
-            }
-            let no_lease = table.error("this incident has no lease whose TTL could be changed");
-            table.holder.as_mut().ok_or(no_lease)?.set_ttl(ttl_s);
-        }
+
         if let Some(election_ns) = variation.election_ns {
             let ticks = election_ns / plan.settings.heartbeat_ns;
             if !ELECTION_TICKS.contains(&ticks) {
@@ -139,113 +134,161 @@ impl IncidentTable {
     /// A sentence for each fault in the plan that never ends. The timelines had no end of it, so this is the worst
     /// case.
     pub fn endless_faults(&self, plan: &Plan) -> Vec<&'static str> {
+        let holder = first_holder(plan).map(|holder| holder.name.as_str());
+        let of_holder = |action: &Action| {
+            action.as_holder_fault().filter(|(name, _)| Some(*name) == holder).map(|it| it.1)
+        };
         let has =
             |is_wanted: &dyn Fn(&Action) -> bool| plan.script.iter().any(|step| is_wanted(&step.action));
         let is_healed = |name: &Option<String>| {
             has(&|action| matches!(action, Action::Heal(healed) if healed.is_none() || healed == name))
         };
-        let mut cuts = plan.script.iter().filter(|step| matches!(step.action, Action::Cut { .. }));
-        let stays_down = has(&|action| matches!(action, Action::Crash { down: Down::UntilStarted, .. }))
+        let of_members = || plan.script.iter().filter(|step| of_holder(&step.action).is_none());
+        let mut cuts = of_members().filter(|step| matches!(step.action, Action::Cut { .. }));
+        let stays_down = of_members()
+            .any(|step| matches!(step.action, Action::Crash { down: Down::UntilStarted, .. }))
             && !has(&|action| matches!(action, Action::Start(_)));
+
         let all = [
             (
-                self.holder.as_ref().is_some_and(|holder| holder.stops && holder.resumes_at_ns.is_none()),
+                self.kind == Kind::LostLock
+                    && has(&|action| matches!(of_holder(action), Some(HolderFault::Kill { .. }))),
                 "The holder never returns. A client that was only paused may send no renewal after its lease has \
-                 ended, so no member knows. To replay a pause, add `resumes_at` to `holder`.",
+                 ended, so no member knows. To replay a pause, write `pause holder 15s` for the step that kills it, or \
+                 add `resumes_at` if `[incident]` has the holder.",
             ),
             (stays_down, "The member that is down never starts again."),
             (cuts.any(|step| !is_healed(&step.name)), "The network is never repaired."),
         ];
-        all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text).collect()
+        let applies = |(applies, _): &(bool, &str)| *applies && self.kind != Kind::SplitBrain;
+        all.into_iter().filter(applies).map(|(_, text)| text).collect()
     }
 
     fn error(&self, what: impl Into<String>) -> FileError {
         FileError::new(self.place, what)
     }
 
-    /// Adds the steps before the time 0, the renewals of the holder, and the end to the script of a plan.
+    /// Adds the steps before the time 0 and the end to the script of a plan, and varies its holder.
     pub(super) fn complete(&self, plan: &mut Plan) -> Read<()> {
-        let line = plan.script.first().map_or(1, |step| step.line);
-        let mut timed = Vec::new();
-        let mut last_ns =
-            self.holder.as_ref().map_or(0, |it| it.renews_at_ns.max(it.resumes_at_ns.unwrap_or(0)));
+        let mut timed = self.former_steps.clone();
+        let mut at_ns: u64 = 0;
+        let mut last_ns = 0;
         for step in std::mem::take(&mut plan.script) {
-            let When::At(at_ns) = step.when else {
-                return Err(self
-                    .error(format!("the step of an incident needs `at`, and line {} has none", step.line)));
+            at_ns = match step.when {
+                When::At(at_ns) => at_ns,
+                When::After(after_ns) => at_ns.saturating_add(after_ns),
+                _ => at_ns,
             };
             last_ns = last_ns.max(at_ns.saturating_add(step.action.lasts_ns().unwrap_or(0)));
-            timed.push((at_ns, step));
-        }
-        for link in &plan.network.slow_links {
-            last_ns =
-                last_ns.max(link.from_ns.saturating_add(link.lasts_ns).saturating_add(link.round_trip_ns));
+            timed.push(Timed { at_ns: at_ns.cast_signed(), step });
         }
         if last_ns > TIME_S_MAX * SECOND {
             return Err(self.error(format!("an incident may last for at most {TIME_S_MAX} seconds")));
         }
-        // As in etcd, a TTL is at least one and a half election timeouts.
-        let ttl_min_ns = plan.election_ns() * 3 / 2;
-        let ttl_ns = self.holder.as_ref().map_or(0, |holder| (holder.ttl_s * SECOND).max(ttl_min_ns));
-        let end_ns = last_ns + ttl_ns + 6 * plan.election_ns();
-        let step = |when, action| ScenarioStep { when, action, ..ScenarioStep::new(line) };
-        if let Some(holder) = &self.holder {
-            if end_ns / holder.every_ns.max(MS) > RENEWALS_MAX {
-                return Err(self.error(format!("the holder would send more than {RENEWALS_MAX} renewals")));
-            }
-            let renewal = || call(MemberRef::Number(holder.member), Request::LeaseKeepAlive { id: LEASE });
-            timed.extend(holder.renewals(end_ns).map(|at_ns| (at_ns, step(When::At(0), renewal()))));
-        }
-        timed.push((end_ns, step(When::At(0), Action::Wait)));
-        timed.sort_by_key(|(at_ns, _)| *at_ns);
+        timed.sort_by_key(|it| it.at_ns);
+        let ttl_s = self.vary_holder(&mut timed)?;
+        timed.sort_by_key(|it| it.at_ns);
 
-        let zero_ns = (20 * plan.election_ns()).next_multiple_of(SECOND);
-        plan.script =
-            self.lead_in(zero_ns, ttl_ns).into_iter().map(|(when, action)| step(when, action)).collect();
-        plan.script.extend(
-            timed.into_iter().map(|(at_ns, it)| ScenarioStep { when: When::At(zero_ns + at_ns), ..it }),
-        );
-        plan.network.slow_links.iter_mut().for_each(|link| link.from_ns += zero_ns);
+        // As in etcd, a TTL is at least one and a half election timeouts.
+        let election_ns = plan.election_ns();
+        let ttl_ns = ttl_s.map_or(0, |ttl_s| (ttl_s * SECOND).max(election_ns * 3 / 2));
+        let early_ns = timed.first().map_or(0, |first| first.at_ns.min(0).unsigned_abs());
+        let zero_ns = (2 * START_ELECTIONS * election_ns + early_ns).next_multiple_of(SECOND);
+        let ends = timed
+            .iter()
+            .map(|it| zero_ns.saturating_add_signed(it.at_ns) + it.step.action.lasts_ns().unwrap_or(0));
+        let over_ns = ends.fold(zero_ns, u64::max);
+        let aftermath_ns = ttl_ns + REACTION_ELECTIONS * election_ns;
+
+        let step = |(when, action)| ScenarioStep { when, action, ..ScenarioStep::new(0) };
+        plan.script = lead_in(election_ns).into_iter().map(step).collect();
+        let mut has_begun = false;
+        for Timed { at_ns, step: mut next } in timed {
+            if matches!(next.when, When::At(_)) {
+                next.when = When::At(zero_ns.saturating_add_signed(at_ns));
+            } else if !has_begun {
+                plan.script.push(step((When::At(zero_ns), Action::Wait)));
+            }
+            has_begun = at_ns >= 0;
+            plan.script.push(next);
+        }
+        plan.script
+            .extend([When::At(over_ns), When::After(aftermath_ns)].map(|when| step((when, Action::Wait))));
         plan.duration.lead_in_ns = zero_ns;
-        plan.duration.fault_phase_ns = zero_ns + end_ns;
+        plan.duration.fault_phase_ns = over_ns + aftermath_ns;
         Ok(())
     }
 
-    fn lead_in(&self, zero_ns: u64, ttl_ns: u64) -> Vec<(When, Action)> {
-        let once = |condition| When::Once { condition, within_ns: zero_ns };
-        let waiting = |request| StepRequest { waits: true, ..StepRequest::new(request) };
-        let first = MemberRef::Number(0);
-        let move_leader = waiting(Request::MoveLeader { target: MemberId(0) });
-        let move_leader = StepRequest { subject: Some(first.clone()), ..move_leader };
-        let mut steps = vec![
-            (When::At(zero_ns / 2), Action::Wait),
-            (once(Condition::Leader), Action::Call { to: MemberRef::Leader, call: move_leader }),
-            (once(Condition::Leads(first)), Action::Wait),
-        ];
-        if let Some(holder) = &self.holder {
-            let to = MemberRef::Number(holder.member);
-            let grant = LeaseGrantRequest { id: LEASE, ttl: ttl_ns.div_ceil(SECOND).cast_signed() };
-            let put = PutRequest { key: "lock".into(), lease: LEASE, ..PutRequest::default() };
-            steps.push((
-                When::At(zero_ns),
-                Action::Call { to: to.clone(), call: waiting(Request::LeaseGrant(grant)) },
-            ));
-            steps.push((When::After(0), Action::Call { to, call: waiting(Request::Put(put)) }));
+    /// Applies the variation to the first holder, and returns its TTL.
+    fn vary_holder(&self, timed: &mut Vec<Timed>) -> Read<Option<u64>> {
+        let Variation { ttl_s, unlucky_at, .. } = self.variation;
+        if ttl_s.is_some_and(|ttl_s| !(1..=TIME_S_MAX).contains(&ttl_s)) {
+            return Err(self.error(format!("a TTL must be from 1 to {TIME_S_MAX} seconds")));
         }
-        steps
+        let first = timed.iter_mut().enumerate().find_map(|(position, it)| match &mut it.step.action {
+            Action::Holder(holder) => Some((position, holder)),
+            _ => None,
+        });
+        let Some((position, holder)) = first else {
+            return match self.kind {
+                Kind::LostLock | Kind::LateExpiry => Err(self.error("this event needs a step with a holder")),
+                _ if ttl_s.is_some() => {
+                    Err(self.error("this incident has no lease whose TTL could be changed"))
+                }
+                _ => Ok(None),
+            };
+        };
+        holder.ttl_s = ttl_s.unwrap_or(holder.ttl_s);
+        let holder = holder.clone();
+
+        let is_fault =
+            |it: &&Timed| !matches!(it.step.action, Action::Wait | Action::Holder(_) | Action::Member(_));
+        let fault_ns = timed[position..].iter().find(is_fault).map(|fault| fault.at_ns);
+        if let Some((percent, fault_ns)) = unlucky_at.zip(fault_ns) {
+            let interval_ns = renewal_interval_ms(holder.ttl_s.cast_signed()).unsigned_abs() * MS;
+            timed[position].at_ns =
+                fault_ns - (interval_ns * percent / 100).saturating_sub(JUST_BEFORE_NS).cast_signed();
+            timed[position].step.when = When::At(0);
+            let backoffs: Vec<Timed> =
+                timed[position..].iter().filter_map(|it| backoff(&holder, it)).flatten().collect();
+            timed.extend(backoffs);
+        }
+        Ok(Some(holder.ttl_s))
     }
 }
 
-fn slow_link(f: &mut Fields<'_>, members: usize) -> Read<SlowLink> {
-    let mut link = SlowLink::default();
-    f.need("between", Number(0, members as u64 - 1), &mut link.ends[0])?;
-    f.need("and", Number(0, members as u64 - 1), &mut link.ends[1])?;
-    f.need("at", TIME, &mut link.from_ns)?;
-    f.need("lasts", TIME, &mut link.lasts_ns)?;
-    f.need("round_trip", TIME, &mut link.round_trip_ns)?;
-    Ok(link)
+/// If a step takes down the only member of a holder: the steps that keep the holder away until gRPC connects again.
+fn backoff(holder: &Holder, fault: &Timed) -> Option<[Timed; 2]> {
+    let Action::Crash { members, down: Down::For(down_ns), .. } = &fault.step.action else { return None };
+    let is_hit = match (members, &holder.to) {
+        (MemberGroup::All, _) => true,
+        (MemberGroup::Of(down), MemberGroup::Of(used)) => used.iter().all(|member| down.contains(member)),
+        _ => false,
+    };
+
+    let connects_ns = reconnection_ms((down_ns / MS).cast_signed()) * MS.cast_signed();
+    let isolation = Action::Cut { from: group_of(holder), to: MemberGroup::Rest, both: true };
+    is_hit.then(|| {
+        [
+            Timed::new(fault.at_ns + down_ns.cast_signed(), isolation),
+            Timed::new(fault.at_ns + connects_ns, Action::Heal(Some(holder.name.clone()))),
+        ]
+    })
 }
 
-fn call(to: MemberRef, request: Request) -> Action {
-    Action::Call { to, call: StepRequest::new(request) }
+fn group_of(holder: &Holder) -> MemberGroup {
+    MemberGroup::Of(vec![MemberRef::Named(holder.name.clone())])
+}
+
+/// The steps that make member 0 the leader.
+fn lead_in(election_ns: u64) -> [(When, Action); 3] {
+    let once = |condition| When::Once { condition, within_ns: 2 * START_ELECTIONS * election_ns };
+    let first = MemberRef::Number(0);
+    let request = Request::MoveLeader { target: MemberId(0) };
+    let call = StepRequest { subject: Some(first.clone()), waits: true, ..StepRequest::new(request) };
+    [
+        (When::At(START_ELECTIONS * election_ns), Action::Wait),
+        (once(Condition::Leader), Action::Call { to: MemberRef::Leader, call }),
+        (once(Condition::Leads(first)), Action::Wait),
+    ]
 }

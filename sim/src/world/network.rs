@@ -151,7 +151,7 @@ impl Network {
         let link = &mut self.links[from * self.size + to];
         let tail_ns = -(1.0 - link.delay_rng.unit()).ln() * self.plan.tail * link.base_ns as f64;
         let mut at_ns = now_ns.max(link.clogged_until_ns) + link.base_ns + tail_ns as u64;
-        at_ns += env.plan.network.slowness_ns(from, to, now_ns);
+        at_ns += env.plan.network.slowness_ns(from, to);
         let last_ns = if is_bulk { &mut link.last_bulk_ns } else { &mut link.last_ns };
         if self.plan.keeps_order {
             at_ns = at_ns.max(*last_ns);

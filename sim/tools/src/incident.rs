@@ -1,10 +1,14 @@
 //! Replays the scenario of an incident, and asks the simulated members what has happened.
 
+pub mod advice;
+
+use holdfast_incident::scenario::{self, Kind, is_repeated};
 use holdfast_incident::why::{self, Answer};
-use holdfast_incident::{Event, Incident, scenario};
+use holdfast_incident::words::{printable, time};
 use holdfast_sim::plan::{MS, Plan, SECOND};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::scenario::incident::{IncidentTable, LEASE};
+use holdfast_sim::world::holders::Ending;
 use holdfast_sim::world::{RunOutput, World};
 
 use crate::experiment::Symptom;
@@ -15,15 +19,63 @@ const RECOVERY_NS: u64 = 6 * SECOND;
 /// By how much a member whose clock drifts may misdate an election.
 const CLOCK_ERROR_MS: i64 = 100;
 
-/// Runs a plan, and explains the end of its lease or the loss of its first leader. `None`: that has not happened.
+/// The event of an incident, as it has happened in a replay.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    pub answer: Answer,
+    /// Whether it has happened in the same way as in the incident.
+    pub is_same: bool,
+    /// Whether the holder has given up while its lease still existed.
+    pub has_given_up: bool,
+}
+
+/// Runs a plan, and explains the event of its incident. `None`: that has not happened.
 /// Errors: a check of the simulator has failed.
-pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Answer>, Box<Failure>> {
-    let (result, output) = run_world(World::new(plan, false).with_timelines());
+pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Outcome>, Box<Failure>> {
+    let (result, mut output) = run_world(World::new(plan, false).with_timelines());
     result?;
-    let mut incident = output.incident.expect("a run without a failure ends its faults");
-    let ids: Vec<u64> = output.history.ids.iter().map(|id| id.0).collect();
-    rename(&mut incident, &|id| table.names.get(ids.iter().position(|known| *known == id)?).cloned());
-    Ok(scenario::outcome(incident, table.holder.as_ref().map(|_| LEASE.0)))
+    let incident = output.incident.take().expect("a run without a failure ends its faults");
+    let judged =
+        |answer: Answer| Outcome { is_same: is_repeated(table.cause, &answer), answer, has_given_up: false };
+
+    Ok(match table.kind {
+        Kind::Leader => scenario::outcome(incident, None).map(judged),
+        Kind::LostLock => lost_lock(&output, scenario::outcome(incident, Some(LEASE.0)).map(judged)),
+        Kind::LateExpiry => scenario::outcome(incident, Some(LEASE.0)).map(judged).and_then(|outcome| {
+            let delay_ns = outcome.answer.delay_ms()?.unsigned_abs() * MS;
+            let is_as_late = table
+                .late_by_ns
+                .is_none_or(|real_ns| (real_ns / 2..=real_ns.saturating_mul(2)).contains(&delay_ns));
+            Some(Outcome { is_same: outcome.is_same && is_as_late, ..outcome })
+        }),
+        Kind::SplitBrain => split_brain(&output),
+    })
+}
+
+/// A lock is lost when its holder gives up, whatever becomes of the lease.
+fn lost_lock(output: &RunOutput, expiry: Option<Outcome>) -> Option<Outcome> {
+    let Some((at_ns, Ending::NoRenewal)) = output.holders.first()?.ended else { return expiry };
+    let given_up_ms = time_ms(output, at_ns);
+    let mut outcome =
+        expiry.unwrap_or(Outcome { answer: Answer::default(), is_same: false, has_given_up: false });
+
+    outcome.has_given_up = outcome.answer.happened_at_ms().is_none_or(|expired_ms| given_up_ms < expired_ms);
+    let sentence = format!("The holder gave up at {}, after a TTL without a renewal.", time(given_up_ms));
+    outcome.answer.sentences.push(sentence);
+    Some(outcome)
+}
+
+fn split_brain(output: &RunOutput) -> Option<Outcome> {
+    let split = output.forks.splits.first()?;
+    let leaders: Vec<String> = split.leaders.iter().map(|m| printable(&output.plan.names.of(*m))).collect();
+    let since = time(time_ms(output, split.span_ns.start));
+    let answer = Answer::plain(format!("From {since} on, {} lead separate clusters.", leaders.join(" and ")));
+    Some(Outcome { answer, is_same: true, has_given_up: false })
+}
+
+/// A time of a run as its steps and timelines have it.
+fn time_ms(output: &RunOutput, at_ns: u64) -> i64 {
+    (at_ns.saturating_sub(output.plan.duration.lead_in_ns) / MS).cast_signed()
 }
 
 /// Explains the expiry or the new leader of a run as the console does in production: from the members' timelines,
@@ -45,17 +97,4 @@ pub fn ask_members(output: &RunOutput, symptom: Symptom) -> Option<Answer> {
         return Some(why::leader(&incident(), elected_ms.cast_signed() + CLOCK_ERROR_MS));
     }
     symptom.expiry(output).map(|expiry| why::lease(&incident(), expiry.id.0))
-}
-
-/// Gives members the names that `name_of` returns for their ids.
-fn rename(incident: &mut Incident, name_of: &dyn Fn(u64) -> Option<String>) {
-    let set = |id: u64, name: &mut String| *name = name_of(id).unwrap_or_else(|| std::mem::take(name));
-    incident.missing.iter_mut().for_each(|missing| set(missing.member, &mut missing.name));
-    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
-        match &mut entry.event {
-            Event::Started(run) => set(run.member, &mut run.name),
-            Event::Members { members } => members.iter_mut().for_each(|peer| set(peer.id, &mut peer.name)),
-            _ => {}
-        }
-    }
 }

@@ -1,6 +1,7 @@
 //! The simulator knows which fault it has injected, so it can grade the answers of `why`, and the scenarios that are
 //! written from the timelines. The shares in a sample vary more, so it has lower thresholds than the full run.
 
+mod kinds;
 mod missing_evidence;
 mod random_seeds;
 
@@ -9,7 +10,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use holdfast_core::Request;
-use holdfast_incident::scenario::{self, is_repeated};
+use holdfast_incident::scenario::{self, Kind};
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Cause, Event, Incident, file, why};
 use holdfast_report::Group::Ring1;
@@ -324,7 +325,7 @@ fn scenario_of_an_incident_repeats_its_outcome() {
         let scenario = parse(text);
         let table = scenario.incident.as_ref().expect("the file has the table");
         let outcome = replay(scenario.plan(1), table).unwrap_or_else(|failure| panic!("{failure}"));
-        let is_same = outcome.as_ref().is_some_and(|outcome| is_repeated(table.cause, outcome));
+        let is_same = outcome.as_ref().is_some_and(|outcome| outcome.is_same);
         if !is_same {
             println!("seed {seed}, {fault:?}: {outcome:?}\n{}", scenario.text());
         }
@@ -341,12 +342,17 @@ fn assert_named_and_repeated(text: &str) {
     for seed in 1..=10 {
         let (_, output) = run_world(World::new(original.plan(seed), false).with_timelines());
         let incident = output.incident.expect("the faults have ended");
-        let lease = table.holder.as_ref().map(|_| LEASE.0);
+        let lease = (table.kind == Kind::LostLock).then_some(LEASE.0);
         let answer = scenario::outcome(incident.clone(), lease).expect("the fault has its effect");
         assert_eq!(answer.causes, [table.cause], "seed {seed}: {answer:?}");
         let written = parse(scenario::write(&incident, &answer).expect("there is a fault"));
         let outcome = replay(written.plan(seed), table).expect("all checks pass");
-        assert_eq!(outcome.map(|it| it.causes), Some(answer.causes), "seed {seed}: {}", written.text());
+        assert_eq!(
+            outcome.map(|it| it.answer.causes),
+            Some(answer.causes),
+            "seed {seed}: {}",
+            written.text()
+        );
     }
 }
 
@@ -451,7 +457,7 @@ fn other_settings_change_the_outcome() {
         replay(scenario.plan(1), scenario.incident.as_ref().expect("it has the table"))
             .expect("all checks pass")
     };
-    let answer = outcome(Variation::default()).expect("the lease expires").sentences.join(" ");
+    let answer = outcome(Variation::default()).expect("the lease expires").answer.sentences.join(" ");
     assert!(
         answer.contains("last renewed it at 1.0 s, through b") && answer.contains("cut b off from a and c"),
         "{answer}"
@@ -481,7 +487,9 @@ fn settings_that_do_not_fit_are_refused() {
 fn story_of_an_incident_has_the_times_of_its_steps() {
     let (_, output) = run_world(World::new(parse(CUT_OFF.to_owned()).plan(1), false).with_record());
     let story = describe_run(&output).join("\n");
-    for part in ["    2.000 s  network partition", " s  lease 1 expires", "   11.000 s  the partition ends"] {
+    for part in
+        ["    2.000 s  network partition", " s  lease a001 expires", "   11.000 s  the partition ends"]
+    {
         assert!(story.contains(part), "{part} is missing in\n{story}");
     }
 }

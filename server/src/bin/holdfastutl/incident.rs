@@ -40,7 +40,7 @@ fn save(parsed: &ParsedArgs) -> CommandResult {
     let mut missing = Vec::new();
     for directory in directories.iter().map(Path::new) {
         match read(directory, &selection) {
-            Ok(timeline) if timelines.iter().any(|other| other.member == timeline.member) => {
+            Ok(timeline) if timelines.iter().any(|other| is_same_history(other, &timeline)) => {
                 return Err(Exit::arguments(format!(
                     "{} is a second directory of one member",
                     directory.display()
@@ -52,6 +52,13 @@ fn save(parsed: &ParsedArgs) -> CommandResult {
     }
     let incident = Incident::new(Utc::now().timestamp_millis(), timelines, missing);
     selection.save(incident, Path::new(file))
+}
+
+/// Whether one timeline only continues the other. A forced copy or a restore has the id of a member, but other entries.
+fn is_same_history(one: &Timeline, other: &Timeline) -> bool {
+    let pairs = one.entries.iter().zip(&other.entries);
+    let mut of_runs = pairs.take_while(|(one, other)| one.event.lease().or(other.event.lease()).is_none());
+    one.member == other.member && of_runs.all(|(one, other)| one == other)
 }
 
 fn needs_arguments() -> Exit {

@@ -108,9 +108,7 @@ impl Machines {
     pub fn probe(&mut self, env: &Environment, m: usize) {
         let network = &env.plan.network;
         let sent_ns = env.clock.now_ns;
-        if (network.slow_links.is_empty()
-            && network.impairments.is_empty()
-            && self[m].timeline.probe_at_ns == 0)
+        if (network.impairments.is_empty() && self[m].timeline.probe_at_ns == 0)
             || self[m].timeline.observer.is_none()
             || sent_ns < self[m].timeline.probe_at_ns
         {
@@ -119,8 +117,8 @@ impl Machines {
         let others =
             self.iter().enumerate().filter(|(other, machine)| *other != m && machine.process.is_some());
         let probes = others.map(|(other, machine)| {
-            let there_ns = network.slowness_ns(m, other, sent_ns);
-            let arrival_ns = sent_ns + there_ns + network.slowness_ns(other, m, sent_ns + there_ns);
+            let there_ns = network.slowness_ns(m, other);
+            let arrival_ns = sent_ns + there_ns + network.slowness_ns(other, m);
             // A connection keeps the order of its probes.
             let earlier = self[m].timeline.probes.iter().filter(|probe| probe.member == machine.id.0);
             let arrival_ns = earlier.map(|probe| probe.sent_ns + probe.took_ns).fold(arrival_ns, u64::max);

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_incident::scenario::is_repeated;
-use holdfast_incident::why::Answer;
+use holdfast_incident::Cause;
+use holdfast_incident::scenario::Kind;
 use holdfast_incident::words::{printable, time};
 use holdfast_scenarios::table::parse_ns;
 use holdfast_sim::plan::MS;
@@ -12,7 +12,8 @@ use holdfast_sim::run::Failure;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::incident::{IncidentTable, Variation};
 use holdfast_sim::threads::{map, processor_count};
-use holdfast_sim_tools::incident::replay;
+use holdfast_sim_tools::incident::advice::{Advice, JUST_BEFORE_RENEWAL, recommend};
+use holdfast_sim_tools::incident::{Outcome, replay};
 
 use super::refuse;
 
@@ -44,7 +45,8 @@ impl IncidentArgs {
     /// file or a setting is invalid; 10 to 13: a check of the simulator has failed.
     pub fn run(&self) -> ExitCode {
         let members = self.members.map(usize::from);
-        let variation = Variation { election_ns: self.election_timeout, ttl_s: self.ttl, members };
+        let variation =
+            Variation { election_ns: self.election_timeout, ttl_s: self.ttl, members, unlucky_at: None };
         let scenario = match Scenario::read(&self.scenario).and_then(|scenario| scenario.with(variation)) {
             Ok(scenario) => scenario,
             Err(error) => return refuse(&error.to_string()),
@@ -55,25 +57,32 @@ impl IncidentArgs {
                 "{path} has no table [incident]; `holdfast-sim story` tells other scenarios"
             ));
         };
-        let outcomes = map(processor_count(), 1..=self.seeds, |seed| replay(scenario.plan(seed), table));
-        let outcomes: Vec<Option<Answer>> = match outcomes.into_iter().collect::<Result<_, Box<Failure>>>() {
-            Ok(outcomes) => outcomes,
-            Err(failure) => {
-                println!("{failure}");
-                return ExitCode::from(failure.exit_code());
-            }
-        };
+        self.report(&scenario, table, variation).unwrap_or_else(|failure| {
+            println!("{failure}");
+            ExitCode::from(failure.exit_code())
+        })
+    }
+
+    fn report(
+        &self,
+        scenario: &Scenario,
+        table: &IncidentTable,
+        variation: Variation,
+    ) -> Result<ExitCode, Box<Failure>> {
+        let outcomes = self.outcomes(scenario)?;
         println!("In the cluster: {}\n", printable(&scenario.about));
-        let count = outcomes.iter().flatten().count();
+
+        let happened = || outcomes.iter().flatten();
+        let count = happened().count();
         // What does not happen with an endless fault does not happen with a shorter one either.
         let endless = table.endless_faults(&scenario.plan(1)).into_iter().filter(|_| count > 0);
         let guesses: Vec<&str> = endless.chain(table.guesses.iter().map(String::as_str)).collect();
         let is_varied = variation != Variation::default();
-        let is_repeated = |answer: &Answer| is_repeated(table.cause, answer);
-        let same_count = outcomes.iter().flatten().filter(|answer| is_repeated(answer)).count();
+        let same_count = happened().filter(|outcome| outcome.is_same).count();
         let is_same = !is_varied && 2 * same_count > outcomes.len();
-        let subject = subject(table);
+        let subject = subject(table.kind, &outcomes);
         let seeds = self.seeds;
+
         if is_same {
             println!(
                 "The same thing happens: {subject} for the same reason in {same_count} of {seeds} seeds."
@@ -92,10 +101,49 @@ impl IncidentArgs {
                 self.changes()
             );
         }
+        let given_up_count = happened().filter(|outcome| outcome.has_given_up).count();
+        if given_up_count > 0 {
+            println!(
+                "In {given_up_count} of them, the holder gives up its session while the lease still exists."
+            );
+        }
+
+        if is_same {
+            print_advice(recommend(scenario, table.kind, seeds)?, table, !guesses.is_empty());
+        } else if is_varied && table.kind == Kind::LostLock && count < outcomes.len() {
+            self.print_bad_luck(scenario, variation, count)?;
+        }
         print_list("The replay guesses:", &guesses);
         print_list("The replay assumes:", &self.assumptions(table));
-        print_first(&outcomes, |answer| !is_same || is_repeated(answer));
-        if is_same || is_varied { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        print_first(&outcomes, |outcome| !is_same || outcome.is_same);
+        Ok(if is_same || is_varied { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    fn outcomes(&self, scenario: &Scenario) -> Result<Vec<Option<Outcome>>, Box<Failure>> {
+        let table = scenario.incident.as_ref().expect("`run` has checked it");
+        map(processor_count(), 1..=self.seeds, |seed| replay(scenario.plan(seed), table))
+            .into_iter()
+            .collect()
+    }
+
+    /// Warns if the holder keeps its lock only because of the moment of the fault. `count`: the seeds that lose it.
+    fn print_bad_luck(
+        &self,
+        scenario: &Scenario,
+        variation: Variation,
+        count: usize,
+    ) -> Result<(), Box<Failure>> {
+        let unlucky = Variation { unlucky_at: Some(JUST_BEFORE_RENEWAL), ..variation };
+        let unlucky = scenario.clone().with(unlucky).expect("the moment of a fault makes no file invalid");
+        let unlucky_count = self.outcomes(&unlucky)?.iter().flatten().count();
+        if unlucky_count > count {
+            println!(
+                "That is luck: if the fault begins just before a renewal, and the holder connects again as late as \
+                 gRPC may, it loses its session in {unlucky_count} of {} seeds.",
+                self.seeds
+            );
+        }
+        Ok(())
     }
 
     fn assumptions<'a>(&self, table: &'a IncidentTable) -> Vec<&'a str> {
@@ -105,13 +153,8 @@ impl IncidentArgs {
                 "Apart from the faults in the file, links and disks are fast, and the members have no load.",
             ),
             (
-                table.holder.is_some(),
-                "The holder renews at fixed times through one member, and does not retry in between.",
-            ),
-            (
-                self.ttl.is_some(),
-                "The holder renews after the same part of its TTL, and the fault begins as soon after a renewal as it \
-                 did. Just before a renewal, the same fault needs a longer TTL.",
+                matches!(table.kind, Kind::LostLock | Kind::LateExpiry),
+                "The holder is etcd's Go client. It renews after a third of its TTL, and gives up after a whole one.",
             ),
             (
                 self.election_timeout.is_some(),
@@ -133,8 +176,50 @@ impl IncidentArgs {
     }
 }
 
-fn subject(table: &IncidentTable) -> &'static str {
-    if table.holder.is_some() { "the lease expires" } else { "the leader is lost" }
+fn subject(kind: Kind, outcomes: &[Option<Outcome>]) -> &'static str {
+    let has_outlived_holder = |outcome: &Outcome| outcome.answer.happened_at_ms().is_none();
+    match kind {
+        Kind::Leader => "the leader is lost",
+        Kind::LostLock if outcomes.iter().flatten().any(has_outlived_holder) => "the lock is lost",
+        Kind::LostLock => "the lease expires",
+        Kind::LateExpiry => "the lease expires late",
+        Kind::SplitBrain => "the brain is split",
+    }
+}
+
+fn print_advice(advice: Option<Advice>, table: &IncidentTable, has_guesses: bool) {
+    println!();
+    match advice {
+        Some(Advice { variation: Variation { ttl_s: Some(ttl_s), .. }, run_count }) => println!(
+            "Recommended: --ttl {ttl_s}\n\
+             The holder keeps its lock in all {run_count} runs with this TTL, even if the fault begins just before a \
+             renewal.\nThe lock of a holder that dies stays taken for as long."
+        ),
+        Some(Advice { variation, run_count }) => println!(
+            "Recommended: --election-timeout {}\n\
+             The incident happens in none of {run_count} runs with this timeout.\n\
+             A leader that falls silent for good is replaced only after as long.",
+            variation.election_ns.unwrap_or_default() / MS
+        ),
+        None if table.kind == Kind::LostLock && table.cause == Cause::SilentHolder => println!(
+            "No setting would have helped, unless the holder was only paused or cut off.\n\
+             Its own log shows that. To outlast a pause, it needs a TTL of one and a half times the pause, plus 3 s."
+        ),
+        None => {
+            let reason = match table.kind {
+                Kind::Leader => "No election timeout of up to 20 s keeps the leader.",
+                Kind::LostLock => "The lock is also lost with a TTL that is far longer than the incident.",
+                Kind::LateExpiry => {
+                    "Each new leader prolongs all leases, and no timeout below the TTL avoids that."
+                }
+                Kind::SplitBrain => "No timeout keeps an operator from starting a second cluster.",
+            };
+            println!("No setting would have helped.\n{reason}");
+        }
+    }
+    if has_guesses {
+        println!("That holds if the guesses below are right.");
+    }
 }
 
 fn print_list(heading: &str, sentences: &[&str]) {
@@ -145,9 +230,11 @@ fn print_list(heading: &str, sentences: &[&str]) {
 }
 
 /// Prints the answer of the first seed that has a suitable one.
-fn print_first(outcomes: &[Option<Answer>], is_suitable: impl Fn(&Answer) -> bool) {
-    let mut answers = outcomes.iter().zip(1..).filter_map(|(outcome, seed)| Some((outcome.as_ref()?, seed)));
-    let Some((answer, seed)) = answers.find(|(answer, _)| is_suitable(answer)) else { return };
+fn print_first(outcomes: &[Option<Outcome>], is_suitable: impl Fn(&Outcome) -> bool) {
+    let mut happened = outcomes.iter().zip(1..).filter_map(|(outcome, seed)| Some((outcome.as_ref()?, seed)));
+    let Some((Outcome { answer, .. }, seed)) = happened.find(|(outcome, _)| is_suitable(outcome)) else {
+        return;
+    };
     println!("\nIn seed {seed}:");
     answer.sentences.iter().for_each(|sentence| println!("  {sentence}"));
     println!();

@@ -2,9 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdfast_incident::words::printable;
 use holdfast_sim::run::run_world;
-use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::story::{folded_lines, lines, with_times};
@@ -27,12 +25,6 @@ impl Story {
             Ok(plan) => plan,
             Err(why) => return refuse(&why),
         };
-        let scenario = self.seed.scenario.as_deref().and_then(|path| Scenario::read(path).ok());
-        if let Some(table) = scenario.and_then(|scenario| scenario.incident) {
-            let names =
-                table.names.iter().enumerate().map(|(m, name)| format!("m{m} is \"{}\"", printable(name)));
-            println!("Members have numbers here: {}.\n", names.collect::<Vec<_>>().join(", "));
-        }
         let (result, output) = run_world(World::new(plan, false).with_record());
         println!("{}\n", Answer::of(&output, result.as_ref().err()));
         let story = if self.all { lines(&output) } else { folded_lines(&output) };
