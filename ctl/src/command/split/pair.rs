@@ -2,7 +2,7 @@
 
 use holdfast_api::proto::holdfast::v1::Stamp;
 use holdfast_client::Client;
-use tokio::{join, try_join};
+use tokio::join;
 
 use super::accounts;
 use super::comparison::Comparison;
@@ -76,7 +76,8 @@ pub async fn find(
 
 impl Pair {
     pub async fn compare(sources: [Source; 2]) -> Result<Pair, Exit> {
-        let logs: [Log; 2] = try_join!(sources[0].log(), sources[1].log())?.into();
+        // One after the other, since the work for one side would use up the timeouts of the other's requests.
+        let logs = [sources[0].log().await?, sources[1].log().await?];
         let comparison = Comparison::of(&logs);
 
         // A restored side has no stamps from before its backup.
