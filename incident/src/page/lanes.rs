@@ -25,28 +25,17 @@ const MARK: f64 = 5.0;
 /// The width of an average character in a bar, and of the space before the first.
 const CHARACTER: f64 = 6.6;
 const PADDING: f64 = 7.0;
+const NAME_CHARACTERS_MAX: usize = 40;
 /// Half the width of a time on the axis.
 const HALF_TICK: f64 = 36.0;
 /// A label is left out if fewer of its characters fit.
 const LABEL_CHARACTERS_MIN: usize = 12;
 
-const WIDE: Layout = Layout {
-    class: "wide",
-    width: WIDTH,
-    left: LEFT,
-    name_height: 0.0,
-    name_characters_max: 13,
-    ticks_max: 8,
-};
-/// For a phone. Each name stands above its lane.
-const NARROW: Layout = Layout {
-    class: "narrow",
-    width: 360.0,
-    left: 0.0,
-    name_height: BAR,
-    name_characters_max: 40,
-    ticks_max: 4,
-};
+const WIDE: Layout =
+    Layout { class: "wide", width: WIDTH, left: LEFT, characters_beside_max: 13, ticks_max: 8 };
+/// For a phone.
+const NARROW: Layout =
+    Layout { class: "narrow", width: 360.0, left: 0.0, characters_beside_max: 0, ticks_max: 4 };
 
 pub struct Picture {
     pub span_ms: Range<i64>,
@@ -85,9 +74,8 @@ struct Layout {
     width: f64,
     /// Where the time begins.
     left: f64,
-    /// The space above a lane for its name.
-    name_height: f64,
-    name_characters_max: usize,
+    /// A longer name stands above its lane.
+    characters_beside_max: usize,
     ticks_max: i64,
 }
 
@@ -164,8 +152,10 @@ impl Drawing<'_> {
         let mut lanes = String::new();
         let mut y = TOP;
         for Lane { name, rows } in &self.picture.lanes {
-            lanes += &text("name", 4.0, y + 15.0, &shortened(name, self.layout.name_characters_max));
-            y += self.layout.name_height;
+            lanes += &text("name", 4.0, y + 15.0, &shortened(name, NAME_CHARACTERS_MAX));
+            if name.chars().count() > self.layout.characters_beside_max {
+                y += BAR;
+            }
             for row in rows {
                 lanes += &self.row(row, y);
                 y += ROW;

@@ -144,7 +144,10 @@ impl<'a> Tables<'a> {
         let what = &failure.violation.what;
         let ids = self.record.members.iter().enumerate();
         let members: Vec<usize> = ids
-            .filter(|(m, id)| names_member(what, *m) || what.contains(&format!("{id:x}")))
+            .filter(|(m, id)| {
+                names_member(what, &self.subject.output.plan.names.of(*m))
+                    || what.contains(&format!("{id:x}"))
+            })
             .map(|(m, _)| m)
             .collect();
         let is_concerned = |op: &Op| {
@@ -325,9 +328,8 @@ fn none(number: Option<usize>) -> i64 {
 }
 
 /// Whether a text contains the name of a member: `m0` is not in `m01`.
-fn names_member(text: &str, m: usize) -> bool {
-    let name = format!("m{m}");
-    text.match_indices(&name).any(|(at, _)| {
+fn names_member(text: &str, name: &str) -> bool {
+    text.match_indices(name).any(|(at, _)| {
         let before = text[..at].chars().next_back();
         let after = text[at + name.len()..].chars().next();
         !before.is_some_and(char::is_alphanumeric) && !after.is_some_and(char::is_alphanumeric)

@@ -223,9 +223,9 @@ fn browser_draws_who_reaches_whom_and_explains_only_what_occurs() {
 #[test]
 fn browser_shows_real_names_as_text_and_faults_of_single_links() {
     let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
-    let text = r#"names = ["<u>one", "</script> two", "three"]
+    let text = r#"names = ["<u>one", "</script> two", "etcd-cluster-three"]
         step = ["holder ann to=0,2", "at 3s cut ann 0", "loss 0 1 0.3", "delay from=2 to=1 adds=50ms", "at 5s heal",
-            "restart ann", "at 9s put three k v"]"#;
+            "restart ann", "at 9s put 2 k v"]"#;
     let plan = Scenario::parse(Path::new("test.toml"), text.to_owned()).expect("it is valid").plan(1);
     let script = "goTo(4); messagesPanel.open = true; await pause();
         ['#troubles li', '.wide .name', '#facts thead th', '#member-states thead th', 'u'].map(texts).forEach(note);";
@@ -234,10 +234,10 @@ fn browser_shows_real_names_as_text_and_faults_of_single_links() {
         noted(&chromium, &guide::page(plan).html, WIDE, script).replace("&lt;", "<").replace("&gt;", ">");
     let expected = [
         "a loss of 30 % between <u>one and </script> two; <u>one and ann do not reach each other; \
-         a delay of 50 ms from three to </script> two",
-        "<u>one; </script> two; three; ann; requests",
-        "; <u>one; </script> two; three",
-        "; <u>one; </script> two; three",
+         a delay of 50 ms from etcd-cluster-three to </script> two",
+        "<u>one; </script> two; etcd-cluster-three; ann; requests",
+        "; <u>one; </script> two; etcd-cluster-three",
+        "; <u>one; </script> two; etcd-cluster-three",
         "",
     ];
     assert_eq!(Vec::from_iter(notes.lines()), expected);
