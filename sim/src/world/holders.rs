@@ -218,6 +218,7 @@ impl HolderProcess {
         for (_, sent, outcome) in take_due(&mut self.results, now_ns) {
             self.take_result(now_ns, sent, &outcome);
         }
+        self.connections.reconnect(now_ns, presence);
         self.connections.watch_stream(now_ns, self.record.holder.pings, presence);
         self.record_stage(now_ns);
 

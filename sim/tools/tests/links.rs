@@ -68,6 +68,10 @@ fn renewals_stay_at_a_silent_member_and_leave_a_dead_one() {
     assert!(!loses("ttl=3", "kill m0"));
     assert!(!loses("ttl=3", "cut ann m1"));
 
+    // After 20 s, the client's next attempt to connect is several seconds away.
+    assert!(loses("ttl=23 to=m0", "kill m0 down=20s"));
+    assert!(!loses("ttl=35 to=m0", "kill m0 down=20s"));
+
     assert!(!loses("ttl=5", "delay ann m0 500ms"));
     assert!(loses("ttl=5", "delay ann m0 3s"));
     assert!(!loses("ttl=10", "loss ann m0 0.05"));

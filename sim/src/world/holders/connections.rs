@@ -3,6 +3,8 @@
 //! Source: etcd 3.7.4 `client/v3/lease.go`. All renewals share one stream, which has no timeout. So they stay at a
 //! member that is frozen or cut off, although the client has other endpoints.
 
+use std::collections::BTreeMap;
+
 use holdfast_scenarios::LinkFault;
 
 use crate::plan::{MS, SECOND};
@@ -16,6 +18,13 @@ const PING_TIMEOUT_NS: u64 = 6 * SECOND;
 const RETRANSMISSION_NS: u64 = 200 * MS;
 const ATTEMPTS_MAX: u32 = 8;
 
+/// gRPC connects again after this pause. Each failure lengthens it by the factor, and it varies by the jitter.
+/// Source: grpc-go `backoff.DefaultConfig`.
+const BACKOFF_NS: u64 = SECOND;
+const BACKOFF_NS_MAX: u64 = 120 * SECOND;
+const BACKOFF_FACTOR: f64 = 1.6;
+const BACKOFF_JITTER: f64 = 0.2;
+
 pub struct Connections {
     endpoints: Vec<usize>,
     /// The member that has the stream of renewals. `None`: it is about to be opened.
@@ -25,8 +34,15 @@ pub struct Connections {
     call_position: usize,
     /// When it has last received something from the member of the stream.
     heard_ns: u64,
+    /// The members that were down at the last attempt to connect.
+    backoffs: BTreeMap<usize, Backoff>,
     pub faults: Vec<ConnectionFault>,
     rng: Rng,
+}
+
+struct Backoff {
+    pause_ns: u64,
+    attempt_at_ns: u64,
 }
 
 #[derive(Clone)]
@@ -63,6 +79,7 @@ impl Connections {
             stream_position: 0,
             call_position: 0,
             heard_ns: 0,
+            backoffs: BTreeMap::new(),
             faults: Vec::new(),
             rng,
         }
@@ -105,6 +122,26 @@ impl Connections {
         Some(passage_ns)
     }
 
+    /// Tries to connect to the members that were down, less and less often.
+    pub fn reconnect(&mut self, now_ns: u64, presence: &dyn Fn(usize) -> Presence) {
+        for &m in &self.endpoints {
+            let last = self.backoffs.get(&m);
+            if last.is_some_and(|last| now_ns < last.attempt_at_ns) {
+                continue;
+            }
+            if presence(m) != Presence::Down {
+                self.backoffs.remove(&m);
+                continue;
+            }
+
+            let pause_ns = last.map_or(BACKOFF_NS, |last| (last.pause_ns as f64 * BACKOFF_FACTOR) as u64);
+            let pause_ns = pause_ns.min(BACKOFF_NS_MAX);
+            let jitter = 1.0 + BACKOFF_JITTER * (2.0 * self.rng.unit() - 1.0);
+            self.backoffs
+                .insert(m, Backoff { pause_ns, attempt_at_ns: now_ns + (pause_ns as f64 * jitter) as u64 });
+        }
+    }
+
     /// Notices that the member of the stream is gone.
     pub fn watch_stream(&mut self, now_ns: u64, pings: bool, presence: &dyn Fn(usize) -> Presence) {
         let Some(m) = self.stream else { return };
@@ -123,7 +160,9 @@ impl Connections {
     pub fn renewal_member(&mut self, now_ns: u64, presence: &dyn Fn(usize) -> Presence) -> Option<usize> {
         if self.stream.is_none() {
             let count = self.endpoints.len();
-            let works = |m: usize| presence(m) == Presence::Responsive && !self.is_cut_from(m);
+            let works = |m: usize| {
+                presence(m) == Presence::Responsive && !self.is_cut_from(m) && !self.backoffs.contains_key(&m)
+            };
             let mut positions = (0..count).map(|offset| (self.stream_position + offset) % count);
 
             self.stream_position = positions.find(|position| works(self.endpoints[*position]))?;

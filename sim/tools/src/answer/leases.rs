@@ -25,7 +25,11 @@ impl Draft<'_> {
             return;
         }
 
+        // A holder that has lost its lock has a sentence of its own.
+        let losers = self.output.holders.iter().filter(|holder| locks::has_lost(self.output, holder));
+        let lost: Vec<_> = losers.map(|holder| holder.lease).collect();
         let mut leases = findings::lost_leases(self.output);
+        leases.retain(|it| !lost.contains(&it.id));
         leases.extend(findings::overdue_leases(self.output));
         leases.retain(|it| it.is_late() && !it.keys.is_empty() && !self.explained_leases.contains(&it.id));
 
@@ -46,12 +50,15 @@ impl Draft<'_> {
         let name = findings::lease_name(self.output, expiry.id);
         let keys = keys_text(expiry);
         let holder = self.output.holders.iter().find(|holder| holder.lease == expiry.id);
-        let clause =
-            match (expiry.index, holder.filter(|it| locks::successors(self.output, it).next().is_none())) {
-                (None, _) => format!("the run ends, and {name} is still there{keys}, {since}"),
-                (Some(_), Some(holder)) => format!("{}: the lease expires {since}", locks::loses(holder)),
-                (Some(_), None) => format!("{name} expires{keys}, {since}"),
-            };
+        let loser = holder.filter(|it| {
+            !locks::has_given_up_before(it, expiry.at_ns)
+                && locks::successors(self.output, it).next().is_none()
+        });
+        let clause = match (expiry.index, loser) {
+            (None, _) => format!("the run ends, and {name} is still there{keys}, {since}"),
+            (Some(_), Some(holder)) => format!("{}: the lease expires {since}", locks::loses(holder)),
+            (Some(_), None) => format!("{name} expires{keys}, {since}"),
+        };
 
         self.add_event(expiry.at_ns, &clause);
         self.explained_leases.push(expiry.id);

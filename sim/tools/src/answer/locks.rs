@@ -44,10 +44,12 @@ impl Draft<'_> {
             self.allowed_by = (ending == Ending::NoRenewal).then_some(super::NO_LATENCY);
         }
 
-        let Some(index) = removal else {
+        if locks::has_given_up_before(holder, removed_ns) {
             let lease = if output.forks.starts.is_empty() { ", although the lease lives on" } else { "" };
-            return self.lines.push(format!("So {}{lease}.", loses(holder)));
-        };
+            self.lines.push(format!("So {}{lease}.", loses(holder)));
+        }
+
+        let Some(index) = removal else { return };
         match Symptom::LostLock(number).expiry(output).filter(|expiry| expiry.index == Some(index)) {
             Some(expiry) => self.add_expiry(&expiry),
             None => {

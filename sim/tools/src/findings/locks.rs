@@ -81,6 +81,11 @@ pub fn has_lost(output: &RunOutput, holder: &HolderRecord) -> bool {
     }
 }
 
+/// Whether a holder has ended its session before this time, because no renewal has succeeded.
+pub fn has_given_up_before(holder: &HolderRecord, at_ns: u64) -> bool {
+    holder.ended.is_some_and(|(ended_ns, ending)| ending == Ending::NoRenewal && ended_ns < at_ns)
+}
+
 /// The later processes of the same holder, oldest first.
 pub fn successors<'a>(
     output: &'a RunOutput,
