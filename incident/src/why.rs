@@ -1,4 +1,6 @@
-//! Answers why a leader was lost, a lease has ended or a cluster has split. A cause is named only if the timelines show it.
+//! Answers why a leader was lost, a lease has ended or a cluster has split.
+//!
+//! A cause is named only if the timelines show it.
 
 mod delay;
 mod gaps;

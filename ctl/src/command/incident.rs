@@ -87,7 +87,7 @@ static REPLAY: Spec = Spec::leaf(
     "Saves an incident, replays it with holdfast-sim, and writes the replay as an HTML page.
 
 The scenario and the page get the name of the file, with the extensions .toml and .html.
-holdfast-sim must be next to this program or in the PATH. The exit code is 1 if the replay does not repeat the incident.",
+holdfast-sim must be next to this program or in the PATH. The exit code is 1 if the replay differs.",
 )
 .flags(&[SINCE.spec, UNTIL.spec, REDACT.spec, LEASE.spec, LEADER.spec, SEEDS.spec]);
 

@@ -257,7 +257,7 @@ impl Expiry<'_> {
         };
         match troubles.iter().find(has_kept_it) {
             Some(trouble) if holder.is_renewed && holder.is_exact => Holder {
-                renewed_ms: trouble.from_ms - renewal_interval_ms(self.end.ttl_s),
+                renewed_ms: (trouble.from_ms - renewal_interval_ms(self.end.ttl_s)).max(1),
                 is_exact: false,
                 tried_ms: None,
                 stale_ms: Some(holder.renewed_ms),
@@ -267,8 +267,8 @@ impl Expiry<'_> {
         }
     }
 
-    /// Restarts of leaders prolong a lease, and also erase its renewals. If several have kept it up to its end, and none
-    /// was long enough to hinder the holder, the last renewal is taken to be the earliest one that is possible.
+    /// Restarts of leaders prolong a lease, and also erase its renewals. If several have kept it up to its end, and
+    /// none was long enough to hinder the holder, the last renewal is taken to be the earliest possible one.
     fn with_earliest_renewal(&self, holder: Holder) -> Holder {
         if holder.is_exact || holder.stale_ms.is_some() {
             return holder;

@@ -186,12 +186,11 @@ impl IncidentTable {
             return Err(self.error(format!("an incident may last for at most {TIME_S_MAX} seconds")));
         }
         timed.sort_by_key(|it| it.at_ns);
-        let ttl_s = self.vary_holder(&mut timed)?;
+        let election_ns = plan.election_ns();
+        let ttl_s = self.vary_holder(&mut timed, election_ns)?;
         timed.sort_by_key(|it| it.at_ns);
 
-        // As in etcd, a TTL is at least one and a half election timeouts.
-        let election_ns = plan.election_ns();
-        let ttl_ns = ttl_s.map_or(0, |ttl_s| (ttl_s * SECOND).max(election_ns * 3 / 2));
+        let ttl_ns = ttl_s.unwrap_or(0) * SECOND;
         let early_ns = timed.first().map_or(0, |first| first.at_ns.min(0).unsigned_abs());
         let zero_ns = (2 * START_ELECTIONS * election_ns + early_ns).next_multiple_of(SECOND);
         let ends = timed
@@ -220,7 +219,7 @@ impl IncidentTable {
     }
 
     /// Applies the variation to the first holder, and returns its TTL.
-    fn vary_holder(&self, timed: &mut Vec<Timed>) -> Read<Option<u64>> {
+    fn vary_holder(&self, timed: &mut Vec<Timed>, election_ns: u64) -> Read<Option<u64>> {
         let Variation { ttl_s, unlucky_at, .. } = self.variation;
         if ttl_s.is_some_and(|ttl_s| !(1..=TIME_S_MAX).contains(&ttl_s)) {
             return Err(self.error(format!("a TTL must be from 1 to {TIME_S_MAX} seconds")));
@@ -238,7 +237,9 @@ impl IncidentTable {
                 _ => Ok(None),
             };
         };
-        holder.ttl_s = ttl_s.unwrap_or(holder.ttl_s);
+        // As in etcd, a TTL is at least one and a half election timeouts.
+        let ttl_s_min = (election_ns * 3 / 2).div_ceil(SECOND);
+        holder.ttl_s = ttl_s.unwrap_or(holder.ttl_s).max(ttl_s_min);
         let holder = holder.clone();
 
         let is_fault =

@@ -1,4 +1,4 @@
-//! Each kind of incident is explained, written as an ordinary scenario, repeated, and answered with a setting that helps.
+//! Each kind of incident is explained, written as a scenario, repeated, and answered with a setting that helps.
 
 use holdfast_incident::scenario::{self, Kind};
 use holdfast_incident::why::{self, Answer};
