@@ -16,6 +16,8 @@ use crate::findings;
 
 /// The time after the faults in which crashed and paused members return.
 const RECOVERY_NS: u64 = 6 * SECOND;
+/// A lease that expires within this time after its TTL is not late.
+const PUNCTUAL_NS: u64 = SECOND;
 /// By how much a member whose clock drifts may misdate an election.
 const CLOCK_ERROR_MS: i64 = 100;
 
@@ -41,13 +43,9 @@ pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Outcome>, Box<
     Ok(match table.kind {
         Kind::Leader => scenario::outcome(incident, None).map(judged),
         Kind::LostLock => lost_lock(&output, scenario::outcome(incident, Some(LEASE.0)).map(judged)),
-        Kind::LateExpiry => scenario::outcome(incident, Some(LEASE.0)).map(judged).and_then(|outcome| {
-            let delay_ns = outcome.answer.delay_ms()?.unsigned_abs() * MS;
-            let is_as_late = table
-                .late_by_ns
-                .is_none_or(|real_ns| (real_ns / 2..=real_ns.saturating_mul(2)).contains(&delay_ns));
-            Some(Outcome { is_same: outcome.is_same && is_as_late, ..outcome })
-        }),
+        Kind::LateExpiry => {
+            late_expiry(&output, table, scenario::outcome(incident, Some(LEASE.0)).map(judged))
+        }
         Kind::SplitBrain => split_brain(&output),
     })
 }
@@ -63,6 +61,22 @@ fn lost_lock(output: &RunOutput, expiry: Option<Outcome>) -> Option<Outcome> {
     let sentence = format!("The holder gave up at {}, after a TTL without a renewal.", time(given_up_ms));
     outcome.answer.sentences.push(sentence);
     Some(outcome)
+}
+
+/// The holder's own renewals decide, since members that restart may be unable to tell that its lease has ended late.
+fn late_expiry(output: &RunOutput, table: &IncidentTable, expiry: Option<Outcome>) -> Option<Outcome> {
+    let record = output.holders.first()?;
+    let due_ns = record.renewals_ns.last()? + record.holder.ttl_s * SECOND;
+    let Some(outcome) = expiry else {
+        let answer = Answer::plain("The lease still exists at the end of the run.".to_owned());
+        return record.ended.map(|_| Outcome { answer, is_same: false, has_given_up: false });
+    };
+
+    let delay_ms = outcome.answer.happened_at_ms()? - time_ms(output, due_ns);
+    let delay_ns = delay_ms.max(0).unsigned_abs() * MS;
+    let is_as_late =
+        table.late_by_ns.is_none_or(|real_ns| (real_ns / 2..=real_ns.saturating_mul(2)).contains(&delay_ns));
+    (delay_ns > PUNCTUAL_NS).then_some(Outcome { is_same: outcome.is_same && is_as_late, ..outcome })
 }
 
 fn split_brain(output: &RunOutput) -> Option<Outcome> {
