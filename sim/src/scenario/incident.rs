@@ -18,10 +18,9 @@ use holdfast_scenarios::{
 };
 
 use crate::plan::{MS, Plan, SECOND};
-use crate::world::holders::FIRST_LEASE;
 
-/// The lease of the first holder.
-pub const LEASE: LeaseId = LeaseId(FIRST_LEASE);
+/// The lease of the first holder. Steps usually choose small ids.
+pub const LEASE: LeaseId = LeaseId(0xa001);
 
 /// Limit for a TTL and for the time of a step.
 pub const TIME_S_MAX: u64 = 86_400;

@@ -17,6 +17,7 @@ use super::environment::Phase;
 use super::event::Event;
 use super::forks::history_op;
 use crate::plan::{MS, SECOND};
+use crate::scenario::incident;
 use connections::{ConnectionFault, Connections, Direction, Presence};
 pub use session::Ending;
 use session::{Purpose, Session, Stage};
@@ -25,8 +26,6 @@ use session::{Purpose, Session, Stage};
 const TURN_NS: u64 = 10 * MS;
 const TIMEOUT_NS: u64 = 10 * SECOND;
 
-/// The lease of the first holder. Steps usually choose small ids.
-pub const FIRST_LEASE: i64 = 0xa001;
 /// Each restart of a holder adds this to the id of its lease, so the ids of the others do not depend on it.
 const LEASES_PER_RESTART: i64 = 0x10_0000;
 
@@ -312,7 +311,7 @@ impl World {
         self.env.record_action(None, Action::Holder(holder.clone()));
 
         let number = self.holders.len() as u32;
-        let lease = LeaseId(FIRST_LEASE + i64::from(number));
+        let lease = LeaseId(incident::LEASE.0 + i64::from(number));
         let session = Session::new(holder.clone(), lease, self.renewal_shift);
 
         // With the default seed, 1, it begins with its first member.
