@@ -94,7 +94,7 @@ fn writes_that_a_restore_has_lost_are_applied_once() {
     let answer = ctl_json(&[&old, &new], &["why", "split"]);
     assert_eq!(
         (&answer["causes"], &answer["fork"]["revision"]),
-        (&json!(["restore"]), &json!(4)),
+        (&json!(["restored"]), &json!(4)),
         "{answer}"
     );
     assert_eq!(keys(&answer["conflicts"]), ["a"]);
@@ -215,4 +215,49 @@ async fn side_without_a_leader_is_compared() {
     assert_eq!(keys(&answer["conflicts"]), ["a"], "{answer}");
     assert!(side(&answer, &old.endpoint())["writes"][0]["time"].is_string(), "{answer}");
     assert!(answer["not_known"].to_string().contains("has reached no majority"), "{answer}");
+}
+
+#[test]
+fn change_that_compactions_put_in_doubt_is_listed_and_never_applied() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &[]);
+    write(&old, "c=old d=old");
+    write(&new, "b e=new");
+    for side in [&old, &new] {
+        ctl(&[side], &["compaction", "6"]);
+    }
+
+    let file = text(&scratch.path().join("changes"));
+    ctl(&[&old, &new], &["split", "save", &file, "--from", &new.endpoint()]);
+    let outcome = ctl_json(&[&old], &["split", "apply", &file, "--overwrite"]);
+    assert_eq!(keys(&outcome["left_out"]), ["b", "c"], "{outcome}");
+    assert_eq!(contents(&old), "a=0 b=0 c=old d=old e=new");
+}
+
+#[test]
+fn stopped_member_that_only_lags_is_no_side() {
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    write(&cluster.members[2], "a=0 b=0");
+    cluster.members[2].terminate();
+    cluster.members[0].wait_ready();
+    let running = &cluster.members[0];
+    write(running, "a=1 b c=1");
+
+    let directory = text(cluster.members[2].directory());
+    let answer = || utl(&["why", "split", &directory, "--endpoints", &running.endpoint()]);
+    assert!(answer().starts_with("No split brain"), "{}", answer());
+    ctl(&[running], &["compaction", "6"]);
+    assert!(answer().starts_with("No split brain"), "{}", answer());
+}
+
+#[test]
+fn equal_writes_after_the_fork_belong_to_their_sides() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &[]);
+    write(&old, "d=same owner=x owner=y");
+    write(&new, "d=same owner=x");
+
+    let answer = ctl_json(&[&old, &new], &["why", "split"]);
+    assert_eq!(answer["fork"]["revision"], 4, "{answer}");
+    assert_eq!(keys(&answer["conflicts"]), ["owner"]);
 }

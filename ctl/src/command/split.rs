@@ -95,6 +95,9 @@ pub async fn explain(
         _ => usize::MAX,
     };
     let pair = Pair::compare(sources).await?;
+    if let Some(description) = pair.one_history() {
+        return printer.print(&NoSplit(description));
+    }
     printer.print(&Report::read(&pair, limit).await)
 }
 
@@ -117,14 +120,21 @@ pub async fn save(
     }
 
     let sources = match pair::find(parsed, client, directories).await? {
-        Found::One(description) => {
-            return Err(Exit::error(format!("only one side was found: {description}; name both sides")));
-        }
+        Found::One(description) => return Err(only_one_side(&description)),
         Found::Two(sources) => *sources,
     };
     let Some(going) = sources.iter().position(|source| source.is_named(&from)) else {
         let [first, second] = sources.map(|source| source.description);
         return Err(Exit::arguments(format!("--from {from:?} belongs to neither side: {first}; {second}")));
     };
-    save::write(&Pair::compare(sources).await?, going, path).await
+
+    let pair = Pair::compare(sources).await?;
+    match pair.one_history() {
+        Some(description) => Err(only_one_side(&description)),
+        None => save::write(&pair, going, path).await,
+    }
+}
+
+fn only_one_side(description: &str) -> Exit {
+    Exit::error(format!("only one side was found: {description}; name both sides"))
 }

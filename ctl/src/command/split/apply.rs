@@ -3,6 +3,7 @@
 //! The command keeps no state. The history of the cluster shows what an earlier run has applied, and each write
 //! compares its key. So the command may be interrupted and repeated while clients write.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use holdfast_api::proto::etcdserverpb as pb;
@@ -57,6 +58,9 @@ struct Current {
     was_applied: bool,
 }
 
+/// The revision at which this run has created a key, by the index of its change.
+type Created = BTreeMap<usize, i64>;
+
 /// The side that stays, at a revision.
 struct Target {
     running: Running,
@@ -91,7 +95,8 @@ async fn apply(parsed: &ParsedArgs) -> CommandResult {
     let mut fates: Vec<Fate> = changes.iter().zip(&currents).map(fate_of).collect();
 
     if !is_dry_run {
-        target.write(&changes, &currents, &mut fates).await?;
+        let created = target.write(&changes, &currents, &mut fates).await?;
+        target.undo_revivals(&changes, &created, &mut fates).await?;
     }
     printer.print(&outcome(fates))
 }
@@ -110,6 +115,8 @@ fn fate(change: &SavedChange, current: &Current, saved_revision: i64, is_history
         Fate::LeftOut(Reason::Lease)
     } else if is_equal || current.was_applied {
         Fate::Present
+    } else if change.is_in_doubt {
+        Fate::LeftOut(Reason::InDoubt)
     } else if change.is_conflict {
         Fate::LeftOut(Reason::Conflict)
     } else if current.has_changed || current.mod_revision > saved_revision {
@@ -119,6 +126,10 @@ fn fate(change: &SavedChange, current: &Current, saved_revision: i64, is_history
     } else {
         Fate::Applied
     }
+}
+
+fn index_of(changes: &[SavedChange], kv: &KeyValue) -> Option<usize> {
+    changes.binary_search_by(|change| change.key.0[..].cmp(&kv.key)).ok()
 }
 
 fn wrong_cluster(header: &Header, why: &str) -> Exit {
@@ -162,25 +173,21 @@ impl Target {
     async fn read(&self, header: &Header, changes: &[SavedChange]) -> Result<(Vec<Current>, bool), Exit> {
         self.check_mark(header).await?;
         let mut currents = vec![Current::default(); changes.len()];
-        let find = |kv: &KeyValue| changes.binary_search_by(|change| change.key.0[..].cmp(&kv.key)).ok();
         let is_saved = |index: usize, kv: &KeyValue| {
             let value = (kv.create_revision != 0).then_some(&kv.value[..]);
             value == changes[index].value.as_ref().map(|value| &value.0[..])
         };
 
         let mut visit_change = |kv: &KeyValue| {
-            let Some(index) = find(kv) else { return };
+            let Some(index) = index_of(changes, kv) else { return };
             currents[index].has_changed = true;
             currents[index].was_applied |= is_saved(index, kv);
         };
-        let mut from = header.revision + 1;
-        while let Some(compacted) = self.running.visit_changes(from, self.revision, &mut visit_change).await?
-        {
-            from = compacted.max(from + 1);
-        }
+        let is_history_whole =
+            self.visit_changes(header.revision + 1, self.revision, &mut visit_change).await?;
 
         let mut visit_key = |kv: &KeyValue| {
-            let Some(index) = find(kv) else { return };
+            let Some(index) = index_of(changes, kv) else { return };
             let current = &mut currents[index];
             current.mod_revision = kv.mod_revision;
             current.lease = kv.lease.0;
@@ -189,7 +196,7 @@ impl Target {
         if let (Some(first), Some(last)) = (changes.first(), changes.last()) {
             self.running.visit_keys(&first.key.0, Some(&last.key.0), self.revision, &mut visit_key).await?;
         }
-        Ok((currents, from == header.revision + 1))
+        Ok((currents, is_history_whole))
     }
 
     /// Checks that the cluster has the last change of the side that stays, as far as a compaction lets that be seen.
@@ -218,13 +225,52 @@ impl Target {
         Ok(())
     }
 
+    /// Deletes the keys again that a client has put and deleted between `read` and `write`. No comparison of a
+    /// transaction can tell such a key from one that has never existed.
+    async fn undo_revivals(
+        &self,
+        changes: &[SavedChange],
+        created: &Created,
+        fates: &mut [Fate],
+    ) -> CommandResult {
+        let Some(&last_revision) = created.values().max() else { return Ok(()) };
+        let mut revived = BTreeSet::new();
+        let mut visit = |kv: &KeyValue| {
+            let is_before_creation =
+                |index: &usize| created.get(index).is_some_and(|it| kv.mod_revision < *it);
+            revived.extend(index_of(changes, kv).filter(is_before_creation));
+        };
+        self.visit_changes(self.revision + 1, last_revision, &mut visit).await?;
+
+        for index in revived {
+            let deletion = swap(&changes[index].key.0, created[&index], None);
+            commit(&self.running.client(), vec![deletion]).await?;
+            fates[index] = Fate::LeftOut(Reason::Changed);
+        }
+        Ok(())
+    }
+
+    /// Visits the changes of some revisions. Returns false if a compaction has removed any of them.
+    async fn visit_changes(
+        &self,
+        first: i64,
+        last: i64,
+        visit: &mut dyn FnMut(&KeyValue),
+    ) -> Result<bool, Exit> {
+        let mut from = first;
+        while let Some(compacted) = self.running.visit_changes(from, last, visit).await? {
+            from = compacted.max(from + 1);
+        }
+        Ok(from == first)
+    }
+
     /// Writes the changes that are to be applied, and corrects the fates of those that fail.
     async fn write(
         &self,
         changes: &[SavedChange],
         currents: &[Current],
         fates: &mut [Fate],
-    ) -> CommandResult {
+    ) -> Result<Created, Exit> {
         let is_due = |index: &usize| matches!(fates[*index], Fate::Applied | Fate::Overwritten);
         let due: Vec<usize> = (0..changes.len()).filter(is_due).collect();
         let txn = |index: &usize| {
@@ -235,6 +281,7 @@ impl Target {
         };
 
         let progress = Progress::new("changes applied".to_owned());
+        let mut created = Created::new();
         let mut keys_max = BATCH_KEYS_MAX;
         let mut rest = &due[..];
         while !rest.is_empty() {
@@ -247,9 +294,14 @@ impl Target {
             let (batch, later) = rest.split_at(rest.iter().take(keys_max).take_while(fits).count().max(1));
 
             match commit(&self.running.client(), batch.iter().map(txn).collect()).await {
-                Ok((_, successes)) => {
-                    let failed = batch.iter().zip(successes).filter(|(_, has_succeeded)| !has_succeeded);
-                    failed.for_each(|(index, _)| fates[*index] = Fate::LeftOut(Reason::Changed));
+                Ok((revision, successes)) => {
+                    for (&index, has_succeeded) in batch.iter().zip(successes) {
+                        if !has_succeeded {
+                            fates[index] = Fate::LeftOut(Reason::Changed);
+                        } else if currents[index].mod_revision == 0 {
+                            created.insert(index, revision);
+                        }
+                    }
                     keys_max = BATCH_KEYS_MAX.min(keys_max * 2);
                 }
                 Err(error) if is_too_large(&error) && batch.len() > 1 => {
@@ -268,6 +320,6 @@ impl Target {
             progress.add(batch.len());
             rest = later;
         }
-        Ok(())
+        Ok(created)
     }
 }

@@ -18,6 +18,8 @@ pub struct Comparison {
     pub shared_revision: i64,
     /// False if a compaction has removed the changes around the fork, so that the keys were compared.
     pub is_exact: bool,
+    /// The first revision that is known to be a side's own. Those before it may be from before the fork.
+    pub first_own: [i64; 2],
     /// The deletions since the fork that a compaction has removed.
     pub hidden_deletions: [Vec<Change>; 2],
     /// The keys that differ now, in their order.
@@ -56,11 +58,16 @@ impl Difference {
 }
 
 impl Comparison {
-    pub fn of(logs: &[Log; 2]) -> Comparison {
+    /// `shared_revision_max`: later changes are a side's own, even if they are equal.
+    pub fn of(logs: &[Log; 2], shared_revision_max: i64) -> Comparison {
         let now = logs.each_ref().map(|log| log.keys_at(log.revision));
         let exact = exact_fork(logs);
         let is_exact = exact.is_some();
         let fork = exact.unwrap_or_else(|| estimated_fork(logs, &now));
+        let fork = Fork {
+            shared_revision: fork.shared_revision.min(shared_revision_max),
+            split_revision: fork.split_revision.min(shared_revision_max.saturating_add(1)),
+        };
 
         let mut hidden_deletions = [Vec::new(), Vec::new()];
         let mut changed: BTreeMap<&[u8], Difference> = BTreeMap::new();
@@ -95,10 +102,18 @@ impl Comparison {
         Comparison {
             shared_revision: fork.shared_revision,
             is_exact,
+            first_own: [fork.split_revision; 2],
             hidden_deletions,
             differences: changed.into_values().collect(),
             double_locks: double_locks(&now),
         }
+    }
+
+    /// Whether a compaction hides if this side has changed the key since the fork.
+    pub fn is_in_doubt(&self, difference: &Difference, side: usize) -> bool {
+        let may_be_shared = |change: &Change| (1..self.first_own[side]).contains(&change.revision);
+        difference.is_doubtful
+            || (difference.is_conflict() && difference.last[side].as_ref().is_some_and(may_be_shared))
     }
 }
 
@@ -181,6 +196,10 @@ mod tests {
         Log::new(whole.revision.max(compact_revision), compact_revision, changes)
     }
 
+    fn compare(logs: &[Log; 2]) -> Comparison {
+        Comparison::of(logs, i64::MAX)
+    }
+
     /// Each key that differs, with the sides that have changed it.
     fn differences(comparison: &Comparison) -> String {
         let each = comparison.differences.iter().map(|it| {
@@ -195,7 +214,7 @@ mod tests {
     fn fork_is_the_first_change_that_differs() {
         for compact_revision in [0, 2, 3] {
             let logs = [log("a=1 b=1 a=2 c=1 e=1", compact_revision), log("a=1 b=1 a=3 b e=1 d=1", 0)];
-            let comparison = Comparison::of(&logs);
+            let comparison = compare(&logs);
             assert_eq!((comparison.shared_revision, comparison.is_exact), (3, true));
             assert_eq!(differences(&comparison), "a:AB b:B c:A d:B");
         }
@@ -203,26 +222,26 @@ mod tests {
 
     #[test]
     fn side_without_writes_ends_at_the_fork() {
-        let comparison = Comparison::of(&[log("a=1", 0), log("a=1 b=1", 0)]);
+        let comparison = compare(&[log("a=1", 0), log("a=1 b=1", 0)]);
         assert_eq!((comparison.shared_revision, differences(&comparison).as_str()), (2, "b:B"));
     }
 
     #[test]
     fn compacted_deletion_is_found_by_its_key() {
-        let comparison = Comparison::of(&[log("a=1 b=1 c=1 d=1", 0), log("a=1 b=1 e=1 a f=1", 6)]);
+        let comparison = compare(&[log("a=1 b=1 c=1 d=1", 0), log("a=1 b=1 e=1 a f=1", 6)]);
         assert_eq!((comparison.shared_revision, comparison.is_exact), (3, false));
         assert_eq!(differences(&comparison), "a:B c:A d:A e:B f:B");
     }
 
     #[test]
     fn key_that_may_be_from_before_the_fork_is_doubtful() {
-        let comparison = Comparison::of(&[log("a=1 b=1 c=1 d=1", 0), log("a=1 b=1 b e=1", 5)]);
+        let comparison = compare(&[log("a=1 b=1 c=1 d=1", 0), log("a=1 b=1 b e=1", 5)]);
         assert_eq!(differences(&comparison), "b:A? c:A? d:A e:B");
     }
 
     #[test]
     fn raised_revision_of_a_restore_hides_nothing() {
-        let comparison = Comparison::of(&[log("a=1 b=1 c=1 a", 0), log("a=1 b=1", 1_000_000_000)]);
+        let comparison = compare(&[log("a=1 b=1 c=1 a", 0), log("a=1 b=1", 1_000_000_000)]);
         assert_eq!((comparison.shared_revision, differences(&comparison).as_str()), (3, "a:A c:A"));
     }
 }

@@ -61,6 +61,8 @@ pub struct SavedChange {
     /// The lease that the key has, or had before its deletion.
     pub lease: i64,
     pub is_conflict: bool,
+    /// A compaction hides whether the side that goes has made this change at all.
+    pub is_in_doubt: bool,
 }
 
 /// Bytes, which are written as they are if they are UTF-8.

@@ -23,7 +23,7 @@ impl Kind {
     pub fn name(self) -> &'static str {
         match self {
             Kind::Forced => "forced",
-            Kind::Restored => "restore",
+            Kind::Restored => "restored",
             Kind::Empty => "new_start",
         }
     }

@@ -23,6 +23,7 @@ pub enum Reason {
     Lock,
     Lease,
     Conflict,
+    InDoubt,
     Changed,
     Compacted,
     TooLarge,
@@ -42,6 +43,7 @@ impl Reason {
             Reason::Lock => ("lock", "it belongs to a lock or an election"),
             Reason::Lease => ("lease", "it has a lease on one of the sides"),
             Reason::Conflict => ("conflict", "it is in conflict"),
+            Reason::InDoubt => ("in_doubt", "a compaction hides which side has changed it"),
             Reason::Changed => ("changed", "it has changed since the file was saved"),
             Reason::Compacted => {
                 ("compacted", "a compaction hides whether it has changed since the file was saved")

@@ -7,9 +7,9 @@ use tokio::join;
 use super::accounts;
 use super::comparison::Comparison;
 use super::log::{Change, Log};
-use super::origin::Origin;
+use super::origin::{Kind, Origin};
 use super::running;
-use super::source::Source;
+use super::source::{Source, Store};
 use super::stopped::{self, Directory};
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
@@ -78,7 +78,10 @@ impl Pair {
     pub async fn compare(sources: [Source; 2]) -> Result<Pair, Exit> {
         // One after the other, since the work for one side would use up the timeouts of the other's requests.
         let logs = [sources[0].log().await?, sources[1].log().await?];
-        let comparison = Comparison::of(&logs);
+        let mut comparison = Comparison::of(&logs, i64::MAX);
+        if let Some(first) = first_made_twice(&sources, logs[0].until(comparison.shared_revision)).await {
+            comparison = Comparison::of(&logs, first - 1);
+        }
 
         // A restored side has no stamps from before its backup.
         let mut shared_ms = None;
@@ -90,17 +93,19 @@ impl Pair {
 
         let origin = Origin::find(&sources, shared_ms);
         let mut pair = Pair { sources, logs, comparison, shared_ms, origin };
-        pair.settle_doubts(0).await;
-        pair.settle_doubts(1).await;
+        if pair.lagging_side().is_none() {
+            pair.settle_doubts(0).await;
+            pair.settle_doubts(1).await;
+        }
         Ok(pair)
     }
 
     /// A key that a side has created after the start of the split is its own, whatever a compaction hides.
     async fn settle_doubts(&mut self, side: usize) {
         let Some(origin) = &self.origin else { return };
-        let differences = &mut self.comparison.differences;
-        let doubtful = differences.iter().filter(|it| it.is_doubtful).filter_map(|it| it.last[side].as_ref());
-        let doubtful: Vec<&Change> = doubtful.collect();
+        let comparison = &self.comparison;
+        let doubtful = comparison.differences.iter().filter(|it| comparison.is_in_doubt(it, side));
+        let doubtful: Vec<&Change> = doubtful.filter_map(|it| it.last[side].as_ref()).collect();
 
         // Without stamps, the doubts remain.
         let stamps = self.sources[side].stamps(&doubtful).await.unwrap_or_default();
@@ -109,10 +114,35 @@ impl Pair {
             doubtful.iter().zip(&stamps).filter(is_later).map(|(change, _)| change.revision).min();
 
         let Some(first_own) = first_own else { return };
-        for difference in differences {
+        self.comparison.first_own[side] = self.comparison.first_own[side].min(first_own);
+        for difference in &mut self.comparison.differences {
             let put = difference.last[side].as_ref().and_then(|change| change.put);
             difference.is_doubtful &= put.is_none_or(|put| put.create_revision < first_own);
         }
+    }
+
+    /// Describes the two sources as one history, unless they are two sides.
+    pub fn one_history(&self) -> Option<String> {
+        let side = self.lagging_side()?;
+        let [behind, ahead] = [side, 1 - side].map(|side| &self.sources[side].description);
+        let reservation =
+            if self.comparison.is_exact { "" } else { ", as far as a compaction lets that be seen" };
+        Some(format!("{ahead}, and {behind}, which only lags{reservation}"))
+    }
+
+    /// The side that may only be a stopped member of the other one, since nothing shows a write or a start of its own.
+    fn lagging_side(&self) -> Option<usize> {
+        (0..2).find(|&side| {
+            let [own, other] = [side, 1 - side].map(|side| &self.sources[side]);
+            let shared_count = own.members.iter().filter(|member| other.members.contains(member)).count();
+            let is_member = own.cluster_id == other.cluster_id && shared_count > 1;
+
+            // The first start of a member that has founded or joined the cluster looks like the start of a side.
+            let has_left = self.origin.as_ref().is_some_and(|it| it.side != side || it.kind == Kind::Forced);
+            let has_own_writes = self.comparison.first_own[side] <= own.revision;
+            let is_behind = matches!(own.store, Store::Stopped(_)) && own.revision <= other.revision;
+            is_member && is_behind && !has_left && !has_own_writes
+        })
     }
 
     /// A sentence for each difference of users and roles, or why they are unknown. `names`: what the sides are called.
@@ -135,4 +165,30 @@ impl Pair {
         });
         compacted.into_iter().chain(self.sources.iter().flat_map(|source| source.doubts.clone())).collect()
     }
+}
+
+/// The first revision among some equal changes that each side has made by itself, as different stamps show.
+async fn first_made_twice(sources: &[Source; 2], equal: &[Change]) -> Option<i64> {
+    let is_made_twice = async |change: &Change| {
+        let mut recorded = Vec::new();
+        for source in sources {
+            let stamps = source.stamps(&[change]).await.unwrap_or_default();
+            recorded.extend(stamps.into_iter().filter(|stamp| stamp.unix_ms != 0));
+        }
+        matches!(&recorded[..], [one, other] if one.unix_ms != other.unix_ms)
+    };
+    if !is_made_twice(equal.last()?).await {
+        return None;
+    }
+
+    let (mut low, mut high) = (0, equal.len() - 1);
+    while low < high {
+        let middle = low.midpoint(high);
+        if is_made_twice(&equal[middle]).await {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    Some(equal[high].revision)
 }

@@ -22,8 +22,14 @@ pub async fn write(pair: &Pair, going: usize, path: &Path) -> CommandResult {
     let header = header(pair, going).await;
     let mut writer = Writer::create(path, header.clone()).map_err(failed)?;
 
-    let own: Vec<(&Change, &Difference)> =
-        pair.comparison.differences.iter().filter_map(|it| Some((it.last[going].as_ref()?, it))).collect();
+    // If a key that only the other side has is in doubt, this side may have deleted it.
+    let comparison = &pair.comparison;
+    let own_change = |it: &Difference| {
+        let deletion = || Change { key: it.key().clone(), revision: 0, put: None };
+        it.last[going].clone().or_else(|| it.is_doubtful.then(deletion))
+    };
+    let own: Vec<(Change, &Difference)> =
+        comparison.differences.iter().filter_map(|it| Some((own_change(it)?, it))).collect();
     let puts = pair.logs[going].changes.iter().filter(|change| change.put.is_some());
     let leases: HashMap<&[u8], i64> = puts.map(|put| (&*put.key, put.lease())).collect();
 
@@ -38,7 +44,9 @@ pub async fn write(pair: &Pair, going: usize, path: &Path) -> CommandResult {
             }
             let key = Text(change.key.to_vec());
             let lease = leases.get(&*change.key).copied().unwrap_or(0);
-            writer.add(SavedChange { key, value, lease, is_conflict: difference.is_conflict() })?;
+            let is_conflict = difference.is_conflict();
+            let is_in_doubt = comparison.is_in_doubt(difference, going);
+            writer.add(SavedChange { key, value, lease, is_conflict, is_in_doubt })?;
             progress.add(1);
         }
         Ok(())
