@@ -71,6 +71,7 @@ pub fn assumptions(incident: &Incident, subject: &Subject, troubles: &[Trouble])
     let all = [
         (is_other_client, "The holder renews more often than the real one has last done."),
         (has(Cause::Overload), "A member that was too busy does not run at all."),
+        (has(Cause::Shutdown), "A member that was shut down is killed, so the replay reports no shutdown."),
         (has(Cause::SlowNetwork), "A slow link always has its longest delay, half of it in each direction."),
         (timings().min() != timings().max(), "All members have the longest election timeout of any."),
         (has_learner, "The learners make no difference, and are left out."),

@@ -50,6 +50,12 @@ impl<'a> Steps<'a> {
             assumptions: Vec::new(),
         };
 
+        if kind == Kind::LateExpiry {
+            let text = "Each change of the leader hits the member that leads then, so the leaders may be others than \
+                in the cluster.";
+            steps.assumptions.push(text.to_owned());
+        }
+
         let mut troubles = troubles.to_vec();
         match &subject.what {
             What::Leader { successor, .. } => steps.add_resignation(subject.at_ms, cause, *successor),

@@ -121,8 +121,22 @@ fn lease_that_elections_keep_is_explained_and_repeated() {
             Kind::LateExpiry,
         );
         assert_has(&answer.sentences.join(" "), &["late, because the leader changed 4 times"]);
+        assert_has(written.text(), &["the leaders may be others than in the cluster"]);
         assert_eq!(recommended(&written, Kind::LateExpiry), None);
     }
+}
+
+#[test]
+fn scenario_says_that_it_has_a_kill_for_a_shutdown() {
+    let mut incident = incident("at 2s kill a down=5s");
+    let entries = &mut incident.timelines[0].entries;
+    let position = entries.partition_point(|entry| entry.at_ms < 2000);
+    entries.insert(position, Entry::new(2000, Event::Stopped { failure: None }));
+
+    let answer = why::leader(&incident, i64::MAX);
+    assert_eq!(answer.causes, [Cause::Shutdown]);
+    let text = scenario::write(&incident, &answer).expect("a leader was lost");
+    assert_has(&text, &["kill a", "A member that was shut down is killed"]);
 }
 
 /// Simulated forks keep no timelines, so `c` gets the entries of a real one.
