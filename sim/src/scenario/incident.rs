@@ -33,7 +33,7 @@ const START_ELECTIONS: u64 = 10;
 const REACTION_ELECTIONS: u64 = 6;
 
 /// A step that comes this much earlier than a renewal is still before it.
-const JUST_BEFORE_NS: u64 = 30 * MS;
+pub const JUST_BEFORE_NS: u64 = 30 * MS;
 
 /// What has happened in an incident, besides its steps.
 #[derive(Clone, Debug)]

@@ -120,7 +120,7 @@ impl HolderProcess {
     /// The next process knows nothing of the earlier lease. Its machine has the same clock and the same network.
     fn restart(&mut self, now_ns: u64) {
         let lease = LeaseId(self.record.lease.0 + LEASES_PER_RESTART);
-        let session = Session::new(self.record.holder.clone(), lease, self.session.renewal_shift);
+        let session = Session::new(self.record.holder.clone(), lease);
         let next =
             HolderProcess::new(session, self.connections.reopened(), self.record.restart_count + 1, now_ns);
 
@@ -293,13 +293,6 @@ fn take_due<T>(queues: &mut BTreeMap<usize, VecDeque<(u64, Sent, T)>>, now_ns: u
 }
 
 impl World {
-    /// Shortens the first pause between the renewals of each holder by this share. A real fault can begin at any time
-    /// between two renewals.
-    pub fn with_renewal_shift(mut self, share: f64) -> World {
-        self.renewal_shift = share;
-        self
-    }
-
     pub(super) fn holder_named(&self, name: &str) -> Option<usize> {
         self.holders.iter().position(|process| process.record.holder.name == name)
     }
@@ -312,7 +305,7 @@ impl World {
 
         let number = self.holders.len() as u32;
         let lease = LeaseId(incident::LEASE.0 + i64::from(number));
-        let session = Session::new(holder.clone(), lease, self.renewal_shift);
+        let session = Session::new(holder.clone(), lease);
 
         // With the default seed, 1, it begins with its first member.
         let mut endpoints = holder.to.numbers();

@@ -14,7 +14,7 @@ use holdfast_sim::world::{RunOutput, World};
 
 use crate::{faults, findings};
 pub use manner::Manner;
-pub use rerun::{Rerun, Trial};
+pub use rerun::{Delay, Rerun, Trial};
 pub use symptom::Symptom;
 
 /// A fault of the script, with all its repetitions.
@@ -83,7 +83,9 @@ impl<'a> Experiment<'a> {
             let at_ns =
                 if let When::At(at_ns) = step.when { at_ns.max(performed.at_ns) } else { performed.at_ns };
 
-            if at_ns > self.horizon_ns {
+            // Before the time 0 of an incident, steps of the simulator's own choose the leader.
+            let is_lead_in = step.line == 0 && at_ns < self.original.plan.duration.lead_in_ns;
+            if is_lead_in || at_ns > self.horizon_ns {
                 continue;
             }
 
@@ -135,7 +137,7 @@ impl<'a> Experiment<'a> {
     }
 
     pub fn rerun(&self) -> &Rerun {
-        self.rerun.get_or_init(|| Rerun::new(self.original, self.symptom, self.plan()))
+        self.rerun.get_or_init(|| Rerun::new(self.original, self.symptom, self.plan(), &self.faults()))
     }
 
     /// Continues a run that a step has ended, so that the checks at its end apply too.

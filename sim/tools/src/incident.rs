@@ -5,6 +5,8 @@ pub mod advice;
 use holdfast_incident::scenario::{self, Kind, is_repeated};
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::words::{printable, time};
+use holdfast_scenarios::Action;
+use holdfast_sim::describe;
 use holdfast_sim::plan::{MS, Plan, SECOND};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::scenario::incident::{IncidentTable, LEASE};
@@ -52,13 +54,19 @@ pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Outcome>, Box<
 
 /// A lock is lost when its holder gives up, whatever becomes of the lease.
 fn lost_lock(output: &RunOutput, expiry: Option<Outcome>) -> Option<Outcome> {
-    let Some((at_ns, Ending::NoRenewal)) = output.holders.first()?.ended else { return expiry };
+    let Some((at_ns, ending)) = output.holders.first()?.ended.filter(|(_, it)| it.is_timeout()) else {
+        return expiry;
+    };
     let given_up_ms = time_ms(output, at_ns);
     let mut outcome =
         expiry.unwrap_or(Outcome { answer: Answer::default(), is_same: false, has_given_up: false });
 
     outcome.has_given_up = outcome.answer.happened_at_ms().is_none_or(|expired_ms| given_up_ms < expired_ms);
-    let sentence = format!("The holder gave up at {}, after a TTL without a renewal.", time(given_up_ms));
+    let reason = match ending {
+        Ending::NoFirstRenewal => "since its first renewal had not succeeded within 5 s",
+        _ => "after a TTL without a renewal",
+    };
+    let sentence = format!("The holder gave up at {}, {reason}.", time(given_up_ms));
     outcome.answer.sentences.push(sentence);
     Some(outcome)
 }
@@ -90,6 +98,21 @@ fn split_brain(output: &RunOutput) -> Option<Outcome> {
 /// A time of a run as its steps and timelines have it.
 fn time_ms(output: &RunOutput, at_ns: u64) -> i64 {
     (at_ns.saturating_sub(output.plan.duration.lead_in_ns) / MS).cast_signed()
+}
+
+/// A warning about the answer of `ask_members`, if the clock of a member runs at a wrong speed.
+pub fn clock_warning(output: &RunOutput) -> Option<String> {
+    let member = output.performed.steps.iter().find_map(|step| match &step.action {
+        Action::Clock { member, rate } if *rate != 1.0 && step.action.as_holder_fault().is_none() => {
+            Some(member)
+        }
+        _ => None,
+    })?;
+    Some(format!(
+        "Members measure with their own clocks. That of {} is wrong, so it can misdate events and see pauses that \
+         never were.",
+        describe::member(&output.plan.names, member)
+    ))
 }
 
 /// Explains the expiry or the new leader of a run as the console does in production: from the members' timelines,

@@ -13,5 +13,6 @@ pub mod incident;
 pub mod inspect;
 pub mod mutants;
 pub mod narrator;
+pub mod remedy;
 pub mod shrink;
 pub mod story;

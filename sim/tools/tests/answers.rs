@@ -10,6 +10,7 @@ use holdfast_sim::scenario::incident::LEASE;
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::experiment::{Experiment, Symptom};
+use holdfast_sim_tools::remedy::sufficient_ttl_s;
 use holdfast_sim_tools::shrink::{Effort, Shrink, shrink_lines};
 use holdfast_sim_tools::story::describe_run;
 
@@ -83,10 +84,10 @@ fn broken_guarantee_is_not_blamed_on_the_scenario() {
 }
 
 #[test]
-fn shortest_sufficient_ttl_is_found() {
+fn shortest_sufficient_ttl_is_offered_with_a_margin() {
     let (output, failure) = run(read("fast_clock.toml"));
     let symptom = Symptom::of(&output, failure.as_ref()).expect("the renewal fails");
-    assert_eq!(Experiment::new(&output, symptom).rerun().sufficient_ttl_s(), Some(14));
+    assert_eq!(sufficient_ttl_s(&[Experiment::new(&output, symptom).rerun().clone()]), Some(17));
 }
 
 #[test]

@@ -2,14 +2,24 @@
 
 use std::path::Path;
 
+use holdfast_incident::go_client::renewal_interval_ms;
+use holdfast_incident::scenario::Kind;
 use holdfast_sim::scenario::Scenario;
-use holdfast_sim_tools::experiment::{Experiment, Rerun, Symptom, Trial};
+use holdfast_sim_tools::experiment::{Delay, Experiment, Rerun, Symptom, Trial};
+use holdfast_sim_tools::incident::advice::recommend;
+use holdfast_sim_tools::incident::clock_warning;
+use holdfast_sim_tools::remedy::sufficient_ttl_s;
 use holdfast_sim_tools::shrink::shrink_lines;
 
 use crate::answers::{answer, assert_has, run, steps};
 
 const STALE_WRITE: &str = "holder ann ttl=5; after 1s holder bob ttl=5 writes=10s; after 2s pause ann 8s;
     after 8500ms get leader lock-data expect.value=bob";
+
+fn incident(steps: &str, table: &str) -> Scenario {
+    let text = format!("version = 2\nstep = [{steps}]\n[incident]\n{table}");
+    Scenario::parse(Path::new("test.toml"), text).expect("it is valid")
+}
 
 fn rerun(texts: &str) -> Rerun {
     let (output, failure) = run(steps(texts));
@@ -90,25 +100,78 @@ fn lock_is_lost_when_its_holder_gives_up_although_the_lease_lives_on() {
 
 #[test]
 fn ttl_is_only_offered_if_it_helps_at_any_time_between_two_renewals() {
-    let first = rerun("move leader m0; holder ann ttl=4 to=m0; after 9s pause m0 12s; after 15s");
-    assert_ne!(first.with_ttl(11), Trial::Gone);
+    let cut = |ttl_s: u64, after_ms: u64| {
+        format!("holder ann ttl={ttl_s} to=m1; after {after_ms}ms cut ann m1; after 15s heal; after 3s")
+    };
+    let early = rerun(&cut(10, 2000));
+    assert_eq!(early.with_ttl(19, Delay::default()), Trial::Gone, "as it is written, the cut is lucky");
 
-    let mut reruns = vec![first; 8];
-    for (number, rerun) in reruns.iter_mut().enumerate() {
-        rerun.renewal_shift = number as f64 / 8.0;
+    // The cut may begin just before a renewal, when a third of the TTL has passed.
+    let ttl_s = sufficient_ttl_s(&[early]).expect("the cut ends");
+    assert!((23..=32).contains(&ttl_s), "{ttl_s}");
+    for after_ms in (450..ttl_s * 400).step_by(1000) {
+        assert_has(&answer(steps(&cut(ttl_s, after_ms))), &["to the end, ann holds `lock`"]);
     }
-    let ttl_s = Rerun::sufficient_ttl_for_all(&reruns).expect("the pause ends");
-    // The pause may begin just before a renewal, when a third of the TTL has passed.
-    assert!((16..=20).contains(&ttl_s), "{ttl_s}");
-    assert!(reruns.iter().all(|rerun| rerun.with_ttl(ttl_s) == Trial::Gone));
+}
+
+#[test]
+fn ttl_allows_for_a_clock_that_is_fast_during_the_whole_lease() {
+    let texts = |ttl_s: u64, after_ms: u64| {
+        format!(
+            "holder ann ttl={ttl_s}; after 1s clock leader 1.9; after {after_ms}ms isolate ann; after 7s heal; after 3s"
+        )
+    };
+    let ttl_s = sufficient_ttl_s(&[rerun(&texts(10, 3000))]).expect("the isolation ends");
+
+    // The isolation begins just before the second renewal after the grant.
+    let after_ms = 2 * renewal_interval_ms(ttl_s.cast_signed()).unsigned_abs() - 1100;
+    assert_has(&answer(steps(&texts(ttl_s, after_ms))), &["to the end, ann holds `lock`"]);
+}
+
+#[test]
+fn scenario_and_incident_with_the_same_fault_need_about_the_same_ttl() {
+    let written = rerun("move leader m0; holder ann ttl=5 to=m1; after 1200ms pause m1 8900ms; after 12s");
+    let ttl_s = sufficient_ttl_s(&[written]).expect("the pause ends");
+
+    let saved = incident(
+        "'at 1s holder ann ttl=5 to=m1', 'at 2200ms pause m1 8900ms'",
+        "event = 'lost_lock'\ncause = 'paused'",
+    );
+    let advice = recommend(&saved, Kind::LostLock, 2).expect("all checks pass").expect("the pause ends");
+    assert!(advice.variation.ttl_s.is_some_and(|it| it.abs_diff(ttl_s) <= 2), "{advice:?}, {ttl_s}");
+}
+
+#[test]
+fn holder_on_a_slow_link_gives_up_at_its_first_renewal() {
+    let slow = |ttl_s| format!("holder ann ttl={ttl_s} to=m1; delay ann m1 4s; after 25s");
+    let reason = "the first renewal must succeed within 5 s, whatever the TTL";
+    assert_has(&answer(steps(&slow(60))), &[reason, "although the lease lives on"]);
+
+    let expired = answer(steps(&slow(5)));
+    assert_has(&expired, &[reason, "The lease has already ended at 10.9 s"]);
+    assert!(!expired.contains("lives on"), "{expired}");
+}
+
+#[test]
+fn lead_in_of_an_incident_is_no_fault() {
+    let (output, _) = run(incident("'at 1s pause 0 3s'", "cause = 'paused'").plan(1));
+    let faults = Experiment::new(&output, Symptom::NewLeader).faults();
+    assert_eq!(faults.iter().map(|fault| fault.line).collect::<Vec<_>>(), [2], "{faults:?}");
+}
+
+#[test]
+fn wrong_clock_of_a_member_puts_its_records_in_doubt() {
+    let warning = |fault: &str| clock_warning(&run(steps(&format!("holder ann; {fault}; after 2s"))).0);
+    assert_has(&warning("clock m1 10").unwrap_or_default(), &["That of m1 is wrong"]);
+    assert_eq!(warning("clock ann 10"), None);
 }
 
 #[test]
 fn change_that_brings_another_failure_is_no_remedy() {
     let stale_write = rerun(STALE_WRITE);
-    assert_eq!(stale_write.with_ttl(30), Trial::OtherFailure);
-    assert_eq!(stale_write.sufficient_ttl_s(), None);
+    assert_eq!(stale_write.with_ttl(30, Delay::default()), Trial::OtherFailure);
     assert_eq!(stale_write.with_fence(), Trial::Gone);
+    assert_eq!(sufficient_ttl_s(&[stale_write]), None);
 
-    assert_eq!(rerun("holder ann ttl=3; after 1s isolate ann").sufficient_ttl_s(), None);
+    assert_eq!(sufficient_ttl_s(&[rerun("holder ann ttl=3; after 1s isolate ann")]), None);
 }

@@ -17,7 +17,7 @@ use crate::plan::{MS, SECOND};
 /// How often the client looks whether a renewal is due, and whether its TTL has passed.
 const RENEWAL_CHECK_NS: u64 = 500 * MS;
 const DEADLINE_CHECK_NS: u64 = SECOND;
-/// The time that the first renewal may take.
+/// The time that the first renewal may take, whatever the TTL. A client with a `DialTimeout` has that plus a second.
 const FIRST_DEADLINE_NS: u64 = 5 * SECOND;
 const RENEWALS_PER_TTL: u64 = 3;
 /// The pause before another attempt to get the lock.
@@ -27,8 +27,6 @@ const RETRY_NS: u64 = 100 * MS;
 pub struct Session {
     pub holder: Holder,
     pub lease: LeaseId,
-    /// The share by which the first pause between renewals is shorter.
-    pub renewal_shift: f64,
     pub stage: Stage,
     /// When it takes the next step towards the lock. `None`: it waits for the result of one.
     attempt_at_ns: Option<u64>,
@@ -56,6 +54,7 @@ pub enum Stage {
 pub enum Ending {
     Unlocked,
     Killed,
+    NoFirstRenewal,
     NoRenewal,
     LeaseGone,
     KeyGone,
@@ -75,11 +74,10 @@ struct Timer {
 }
 
 impl Session {
-    pub fn new(holder: Holder, lease: LeaseId, renewal_shift: f64) -> Session {
+    pub fn new(holder: Holder, lease: LeaseId) -> Session {
         Session {
             holder,
             lease,
-            renewal_shift,
             stage: Stage::WithoutLease,
             attempt_at_ns: Some(0),
             renew_at_ns: 0,
@@ -106,7 +104,8 @@ impl Session {
         }
 
         if self.deadline_check.fires(now_ns, DEADLINE_CHECK_NS) && self.deadline_ns < now_ns {
-            self.end(Ending::NoRenewal);
+            let has_renewed = self.renew_at_ns > 0;
+            self.end(if has_renewed { Ending::NoRenewal } else { Ending::NoFirstRenewal });
         }
         let has_lease = !matches!(self.stage, Stage::WithoutLease | Stage::Ended(_));
         if has_lease && self.renewal_check.fires(now_ns, RENEWAL_CHECK_NS) && self.renew_at_ns < now_ns {
@@ -133,10 +132,7 @@ impl Session {
             (_, Some(Ok(Response::LeaseKeepAlive { ttl: ..=0, .. }))) => self.end(Ending::LeaseGone),
             (_, Some(Ok(Response::LeaseKeepAlive { ttl, .. }))) => {
                 let ttl_ns = ttl.unsigned_abs() * SECOND;
-                let pause_ns = ttl_ns / RENEWALS_PER_TTL;
-                let shift_ns =
-                    if self.renew_at_ns == 0 { (pause_ns as f64 * self.renewal_shift) as u64 } else { 0 };
-                self.renew_at_ns = now_ns + pause_ns - shift_ns;
+                self.renew_at_ns = now_ns + ttl_ns / RENEWALS_PER_TTL;
                 self.deadline_ns = now_ns + ttl_ns;
             }
             (_, Some(Ok(Response::Txn(txn)))) if !txn.succeeded => self.end(Ending::KeyGone),
@@ -211,11 +207,19 @@ impl Session {
 }
 
 impl Ending {
+    /// Whether the client's own timer has ended the session, whatever has become of the lease.
+    pub fn is_timeout(self) -> bool {
+        matches!(self, Ending::NoFirstRenewal | Ending::NoRenewal)
+    }
+
     /// The rest of a sentence that begins with the client's name.
     pub fn text(self) -> &'static str {
         match self {
             Ending::Unlocked => "unlocks",
             Ending::Killed => "has ended",
+            Ending::NoFirstRenewal => {
+                "gives up, since the first renewal must succeed within 5 s, whatever the TTL"
+            }
             Ending::NoRenewal => "gives up, since no renewal has succeeded in time",
             Ending::LeaseGone => "learns that the lease is gone, and gives up",
             Ending::KeyGone => "learns that the key is gone, and gives up",

@@ -2,7 +2,7 @@
 
 use holdfast_incident::words::printable;
 use holdfast_sim::describe;
-use holdfast_sim::world::holders::{Ending, HolderRecord};
+use holdfast_sim::world::holders::HolderRecord;
 
 use super::{Draft, FAST_CLOCK};
 use crate::experiment::Symptom;
@@ -41,11 +41,16 @@ impl Draft<'_> {
         let has_noticed_first = holder.ended.is_some_and(|(at_ns, _)| at_ns < removed_ns);
         if let Some((at_ns, ending)) = holder.ended.filter(|_| has_noticed_first) {
             self.add_event(at_ns, &format!("{name} {}", ending.text()));
-            self.allowed_by = (ending == Ending::NoRenewal).then_some(super::NO_LATENCY);
+            self.allowed_by = ending.is_timeout().then_some(super::NO_LATENCY);
         }
 
         if locks::has_given_up_before(holder, removed_ns) {
-            let lease = if output.forks.starts.is_empty() { ", although the lease lives on" } else { "" };
+            let ended_ns = locks::end_of_lease_ns(output, holder);
+            let lease = match ended_ns.filter(|at_ns| !locks::has_given_up_before(holder, *at_ns)) {
+                Some(at_ns) => format!(". The lease has already ended at {}", self.time(at_ns)),
+                None if output.forks.starts.is_empty() => ", although the lease lives on".to_owned(),
+                None => String::new(),
+            };
             self.lines.push(format!("So {}{lease}.", loses(holder)));
         }
 

@@ -4,24 +4,23 @@ use std::collections::BTreeSet;
 
 use holdfast_core::Request;
 use holdfast_core::base::LeaseId;
+use holdfast_incident::go_client::renewal_interval_ms;
 use holdfast_scenarios::{Action, ScenarioStep, When};
-use holdfast_sim::plan::{Plan, SECOND};
-use holdfast_sim::threads::{map, processor_count};
+use holdfast_sim::plan::{MS, Plan, SECOND};
+use holdfast_sim::scenario::incident::JUST_BEFORE_NS;
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::recorded_plan::PerformedStep;
 
 use super::{Fault, Manner, Symptom};
 use crate::findings::{self, locks};
+use crate::remedy::PHASES;
 
 /// TTLs are tried up to a minute, or up to a multiple of the original one.
 const TTL_S_USUAL_MAX: u64 = 60;
 const TTL_FACTOR_MAX: u64 = 4;
 const TTL_S_MAX: u64 = 3600;
-/// The number of TTLs that are tried if the search by halves finds none.
-const TTL_SAMPLES: u64 = 12;
-/// So many runs try a TTL before it is known whether the others need to. It is fixed, so that the result does not
-/// depend on the number of processors.
-const TTL_BATCH: usize = 4;
+/// So many faults are each tried just before a renewal.
+const ALIGNED_FAULTS_MAX: usize = 10;
 
 /// What is needed to repeat a run. It is much smaller than the run.
 #[derive(Clone)]
@@ -36,8 +35,16 @@ pub struct Rerun {
     subject: Option<LeaseId>,
     /// The shortest TTL that has been too short. `None`: the symptom has nothing to do with one.
     ttl_s: Option<u64>,
-    /// With another TTL, the renewals have other times. This share moves them, so that no TTL helps only by luck.
-    pub renewal_shift: f64,
+    /// When the holder that has lost its lock has begun to renew. `None`: there is no such holder.
+    first_renewal_ns: Option<u64>,
+    /// The faults that follow the start of that holder, apart from wrong clocks: their steps and their times.
+    faults: Vec<(usize, u64)>,
+}
+
+/// By how much the faults of a holder, and all steps after the first of them, are postponed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Delay {
+    ns: u64,
 }
 
 /// What a change has brought about.
@@ -51,7 +58,7 @@ pub enum Trial {
 
 impl Rerun {
     /// `plan`: that of the run, as far as it has come.
-    pub(super) fn new(original: &RunOutput, symptom: Symptom, plan: Plan) -> Rerun {
+    pub(super) fn new(original: &RunOutput, symptom: Symptom, plan: Plan, faults: &[Fault]) -> Rerun {
         let expiry = symptom.expiry(original);
         let (subject, ttl_s) = match symptom {
             Symptom::TwoHolders(holder) | Symptom::LostLock(holder) => {
@@ -67,6 +74,22 @@ impl Rerun {
             _ => (None, None),
         };
 
+        let loser = original
+            .holders
+            .iter()
+            .find(|it| subject.map_or_else(|| locks::has_lost(original, it), |lease| it.lease == lease));
+        // A wrong clock harms the more the earlier it begins, so it is not postponed for its own sake.
+        let is_clock =
+            |fault: &Fault| matches!(original.performed.steps[fault.steps[0]].action, Action::Clock { .. });
+        let later = faults
+            .iter()
+            .filter(|fault| loser.is_some_and(|it| it.started_ns <= fault.at_ns) && !is_clock(fault));
+        let faults: Vec<(usize, u64)> = later.map(|fault| (fault.steps[0], fault.at_ns)).collect();
+        // If a fault has held up the first renewal, that comes at once when the fault is postponed.
+        let first_renewal_ns = loser.zip(faults.first()).map(|(loser, (_, fault_ns))| {
+            loser.renewals_ns.first().copied().filter(|at_ns| at_ns < fault_ns).unwrap_or(loser.started_ns)
+        });
+
         Rerun {
             plan,
             performed: original.performed.steps.clone(),
@@ -75,7 +98,8 @@ impl Rerun {
             losses: losses(original),
             subject,
             ttl_s,
-            renewal_shift: 0.0,
+            first_renewal_ns,
+            faults,
         }
     }
 
@@ -109,12 +133,43 @@ impl Rerun {
                 removed_names.extend(removed.contains(&number).then(|| name.clone()));
             }
         }
-        self.judge(plan, 0.0, &self.subject.into_iter().collect())
+        self.judge(plan, &self.subject.into_iter().collect())
+    }
+
+    /// The times at which the faults must be tried with a TTL: as they are written, each of them just before a renewal,
+    /// and the first one at other points between two renewals.
+    pub fn delays(&self, ttl_s: u64) -> Vec<Delay> {
+        let Some(first_renewal_ns) = self.first_renewal_ns else { return vec![Delay::default()] };
+        let interval_ns = renewal_interval_ms(ttl_s.cast_signed()).unsigned_abs() * MS;
+        let to_phase = |fault_ns: u64, percent: u64| {
+            let wanted_ns = first_renewal_ns + interval_ns * percent / 100 - JUST_BEFORE_NS;
+            Delay { ns: (wanted_ns + fault_ns.next_multiple_of(interval_ns) - fault_ns) % interval_ns }
+        };
+
+        let aligned =
+            self.faults.iter().take(ALIGNED_FAULTS_MAX).map(|(_, at_ns)| to_phase(*at_ns, PHASES[0]));
+        let others = PHASES[1..].iter().map(|percent| to_phase(self.faults[0].1, *percent));
+        let mut delays: Vec<Delay> = aligned.chain([Delay::default()]).chain(others).collect();
+        delays.dedup();
+        delays
+    }
+
+    fn delayed_plan(&self, delay: Delay) -> Plan {
+        let mut plan = self.plan.clone();
+        let Some(&(first, at_ns)) = self.faults.first().filter(|_| delay.ns > 0) else { return plan };
+
+        plan.script[first].when = When::At(at_ns);
+        for step in &mut plan.script[first..] {
+            if let When::At(at_ns) = &mut step.when {
+                *at_ns += delay.ns;
+            }
+        }
+        plan
     }
 
     /// Gives all leases at least this TTL.
-    pub fn with_ttl(&self, ttl_s: u64) -> Trial {
-        let mut plan = self.plan.clone();
+    pub fn with_ttl(&self, ttl_s: u64, delay: Delay) -> Trial {
+        let mut plan = self.delayed_plan(delay);
         let mut has_holders = false;
         for step in &mut plan.script {
             if let Action::Call { call, .. } = &mut step.action
@@ -138,7 +193,7 @@ impl Rerun {
         plan.allow_for_script();
 
         let to_keep = if is_of_step { self.losses.clone() } else { self.subject.into_iter().collect() };
-        self.judge(plan, self.renewal_shift, &to_keep)
+        self.judge(plan, &to_keep)
     }
 
     /// Makes the writes of all holders conditional on their locks.
@@ -149,12 +204,12 @@ impl Rerun {
                 holder.is_fenced = true;
             }
         }
-        self.judge(plan, 0.0, &BTreeSet::new())
+        self.judge(plan, &BTreeSet::new())
     }
 
     /// `to_keep`: the leases of the original losses that the change must save.
-    fn judge(&self, plan: Plan, renewal_shift: f64, to_keep: &BTreeSet<LeaseId>) -> Trial {
-        let Some((output, has_symptom)) = self.symptom.look_for(plan, renewal_shift) else {
+    fn judge(&self, plan: Plan, to_keep: &BTreeSet<LeaseId>) -> Trial {
+        let Some((output, has_symptom)) = self.symptom.look_for(plan) else {
             return Trial::OtherFailure;
         };
         if has_symptom && Manner::of(&output, self.symptom) == self.manner {
@@ -175,41 +230,9 @@ impl Rerun {
         Some((TTL_FACTOR_MAX * ttl_s).clamp(TTL_S_USUAL_MAX, TTL_S_MAX))
     }
 
-    /// The shortest TTL with which nothing is lost any more.
-    pub fn sufficient_ttl_s(&self) -> Option<u64> {
-        self.sufficient_ttl_between(self.ttl_s? + 1, self.ttl_s_max()?)
-    }
-
-    fn sufficient_ttl_between(&self, shortest_s: u64, longest_s: u64) -> Option<u64> {
-        let helps = |ttl_s: &u64| self.with_ttl(*ttl_s) == Trial::Gone;
-        let longer: Vec<u64> = (shortest_s..=longest_s).collect();
-        let enough = longer.get(longer.partition_point(|ttl_s| !helps(ttl_s))).copied();
-
-        // A TTL can also be too long, for a step that expects another holder.
-        enough.or_else(|| longer.into_iter().step_by((longest_s / TTL_SAMPLES) as usize).find(helps))
-    }
-
-    /// A TTL that has been seen to help in each of these runs.
-    pub fn sufficient_ttl_for_all(reruns: &[Rerun]) -> Option<u64> {
-        let first = reruns.first()?;
-        let mut ttl_s = first.sufficient_ttl_s()?;
-
-        // The runs that have passed with a shorter TTL are repeated last.
-        let mut passed_count = 0;
-        for batch in reruns.chunks(TTL_BATCH).cycle() {
-            if passed_count >= reruns.len() {
-                break;
-            }
-            let trials = map(processor_count(), batch.iter(), |rerun| rerun.with_ttl(ttl_s));
-            match trials.iter().position(|trial| *trial != Trial::Gone) {
-                None => passed_count += batch.len(),
-                Some(failed) => {
-                    ttl_s = batch[failed].sufficient_ttl_between(ttl_s + 1, first.ttl_s_max()?)?;
-                    passed_count = 0;
-                }
-            }
-        }
-        Some(ttl_s)
+    /// The shortest TTL that has been too short.
+    pub fn ttl_s(&self) -> Option<u64> {
+        self.ttl_s
     }
 }
 

@@ -160,18 +160,17 @@ impl Symptom {
 
     /// Returns the run of a plan if it has this symptom. Other expectations are ignored, since a change may break them.
     pub fn reproduce(self, plan: Plan) -> Option<RunOutput> {
-        self.look_for(plan, 0.0).and_then(|(output, has_symptom)| has_symptom.then_some(output))
+        self.look_for(plan).and_then(|(output, has_symptom)| has_symptom.then_some(output))
     }
 
     /// Runs a plan, and tells whether it has this symptom. `None`: the run has panicked.
-    pub(super) fn look_for(self, plan: Plan, renewal_shift: f64) -> Option<(RunOutput, bool)> {
+    pub(super) fn look_for(self, plan: Plan) -> Option<(RunOutput, bool)> {
         let expectations = if let Symptom::FailedStep(step) = self {
             Expectations::OfStep(step)
         } else {
             Expectations::None
         };
-        let mut world =
-            World::new(plan, false).with_expectations(expectations).with_renewal_shift(renewal_shift);
+        let mut world = World::new(plan, false).with_expectations(expectations);
 
         if let Symptom::FailedCheck(_) = self {
             let (result, output) = run_world(world);

@@ -69,6 +69,14 @@ pub fn removal(output: &RunOutput, holder: &HolderRecord) -> Option<usize> {
     (committed_ns(&output.history, index) <= end_of_script_ns(output)).then_some(index)
 }
 
+/// When the lease of a holder has expired or was revoked. That may be before it has had a key.
+pub fn end_of_lease_ns(output: &RunOutput, holder: &HolderRecord) -> Option<u64> {
+    let model = AppliedLog::of(&output.history).model;
+    let exists = |position: usize| model.at(position).lease(holder.lease).is_some();
+    let index = (1..=output.history.log.len()).find(|index| exists(index - 1) && !exists(*index))?;
+    Some(committed_ns(&output.history, index))
+}
+
 /// Whether a holder has lost its lock, or its place in the queue, although it has wanted to keep it.
 pub fn has_lost(output: &RunOutput, holder: &HolderRecord) -> bool {
     let removed_ns = removal(output, holder).map(|index| committed_ns(&output.history, index));
@@ -83,7 +91,7 @@ pub fn has_lost(output: &RunOutput, holder: &HolderRecord) -> bool {
 
 /// Whether a holder has ended its session before this time, because no renewal has succeeded.
 pub fn has_given_up_before(holder: &HolderRecord, at_ns: u64) -> bool {
-    holder.ended.is_some_and(|(ended_ns, ending)| ending == Ending::NoRenewal && ended_ns < at_ns)
+    holder.ended.is_some_and(|(ended_ns, ending)| ending.is_timeout() && ended_ns < at_ns)
 }
 
 /// The later processes of the same holder, oldest first.

@@ -8,13 +8,9 @@ use holdfast_sim::scenario::incident::{ELECTION_TICKS, TIME_S_MAX, Variation, fi
 use holdfast_sim::threads::{map, processor_count};
 
 use super::replay;
+use crate::remedy::{self, PHASES, Test, with_margin};
 
-/// The points between two renewals, in percent, at which a fault is tried. Just before a renewal is the worst for the
-/// first fault, but not always for later ones.
-pub const JUST_BEFORE_RENEWAL: u64 = 100;
-const PHASES: [u64; 3] = [JUST_BEFORE_RENEWAL, 66, 33];
-
-/// With a longer election timeout, a cluster may not have a leader within the minute of a run's final reads.
+/// A longer election timeout is no remedy, since a leader that falls silent is replaced only after as long.
 const ELECTION_S_MAX: u64 = 20;
 
 /// Seeds for a value that is only a candidate, and limit for those of a value that is recommended.
@@ -55,58 +51,42 @@ pub fn recommend(scenario: &Scenario, kind: Kind, seeds: u64) -> Result<Option<A
     }
 }
 
-/// A real fault is never quite the same twice, so a value that just helps is raised by a fifth.
-fn with_margin(seconds: u64) -> u64 {
-    seconds + seconds.div_ceil(5)
-}
-
 impl Search<'_> {
     /// Tries the values above `failing_s`, up to `largest_s`.
-    fn between(&self, mut failing_s: u64, largest_s: u64) -> Result<Option<Advice>, Box<Failure>> {
-        if largest_s <= failing_s || self.try_value(largest_s, 1)?.is_none() {
-            return Ok(None);
-        }
-
-        let mut helping_s = largest_s;
-        while helping_s - failing_s > 1.max(failing_s / 10) {
-            let middle_s = (failing_s * helping_s).isqrt().max(failing_s + 1);
-            match self.try_value(middle_s, SEARCH_SEEDS)? {
-                Some(_) => helping_s = middle_s,
-                None => failing_s = middle_s,
-            }
-        }
-
-        loop {
-            helping_s = with_margin(helping_s).min(largest_s);
-            let advice = self.try_value(helping_s, self.seeds)?;
-            if advice.is_some() || helping_s == largest_s {
-                return Ok(advice);
-            }
-        }
+    fn between(&self, failing_s: u64, largest_s: u64) -> Result<Option<Advice>, Box<Failure>> {
+        let found_s = remedy::search(failing_s, largest_s, |seconds, test| self.helps(seconds, test))?;
+        Ok(found_s.map(|seconds| {
+            let variations = self.variations(seconds);
+            let variation = Variation { unlucky_at: None, ..variations[0] };
+            Advice { variation, run_count: self.seeds * variations.len() as u64 }
+        }))
     }
 
-    /// `None`: the incident happens with this value in one of the seeds.
-    fn try_value(&self, seconds: u64, seeds: u64) -> Result<Option<Advice>, Box<Failure>> {
-        let mut variation = Variation::default();
-        let mut phases = Vec::new();
-        if self.kind == Kind::LostLock {
-            variation.ttl_s = Some(seconds);
-            phases.extend(PHASES.map(Some));
-        } else {
-            variation.election_ns = Some(seconds * SECOND);
-            phases.push(None);
+    /// The ways in which a value is tried.
+    fn variations(&self, seconds: u64) -> Vec<Variation> {
+        if self.kind != Kind::LostLock {
+            return vec![Variation { election_ns: Some(seconds * SECOND), ..Variation::default() }];
         }
+        let at = |phase| Variation { ttl_s: Some(seconds), unlucky_at: Some(phase), ..Variation::default() };
+        PHASES.map(at).into()
+    }
 
-        for unlucky_at in &phases {
-            let varied = self.scenario.clone().with(Variation { unlucky_at: *unlucky_at, ..variation });
-            let Some(varied) = varied.ok() else { return Ok(None) };
+    /// Whether the incident happens in none of the runs with this value.
+    fn helps(&self, seconds: u64, test: Test) -> Result<bool, Box<Failure>> {
+        let seeds = match test {
+            Test::Glance => 1,
+            Test::Candidate => SEARCH_SEEDS,
+            Test::Proof => self.seeds,
+        };
+        for variation in self.variations(seconds) {
+            let Ok(varied) = self.scenario.clone().with(variation) else { return Ok(false) };
             let table = varied.incident.as_ref().expect("it is the scenario of an incident");
             for outcome in map(processor_count(), 1..=seeds, |seed| replay(varied.plan(seed), table)) {
                 if outcome?.is_some() {
-                    return Ok(None);
+                    return Ok(false);
                 }
             }
         }
-        Ok(Some(Advice { variation, run_count: seeds * phases.len() as u64 }))
+        Ok(true)
     }
 }

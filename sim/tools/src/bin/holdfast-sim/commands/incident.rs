@@ -12,8 +12,9 @@ use holdfast_sim::run::Failure;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::incident::{IncidentTable, Variation};
 use holdfast_sim::threads::{map, processor_count};
-use holdfast_sim_tools::incident::advice::{Advice, JUST_BEFORE_RENEWAL, recommend};
+use holdfast_sim_tools::incident::advice::{Advice, recommend};
 use holdfast_sim_tools::incident::{Outcome, replay};
+use holdfast_sim_tools::remedy::JUST_BEFORE_RENEWAL;
 
 use super::refuse;
 

@@ -2,17 +2,21 @@
 
 use std::process::ExitCode;
 
+use holdfast_incident::scenario::Kind;
 use holdfast_sim::plan::Plan;
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::scenario::incident::Variation;
 use holdfast_sim::threads::{map, processor_count};
 use holdfast_sim::world::recorded_plan::recorded_plan;
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::experiment::{Experiment, Fault, Rerun, Symptom, Trial, has_random_faults};
 use holdfast_sim_tools::findings::locks;
-use holdfast_sim_tools::incident::ask_members;
+use holdfast_sim_tools::incident::advice::{Advice, recommend};
+use holdfast_sim_tools::incident::{ask_members, clock_warning};
+use holdfast_sim_tools::remedy::sufficient_ttl_s;
 
 use super::{Seed, refuse};
 
@@ -21,9 +25,6 @@ const FAULTS_MAX: usize = 10;
 
 /// If a fault makes no difference to so many seeds, many others are not worth their time.
 const SAMPLE_SEEDS: usize = 10;
-
-/// The fractions of its multiples are spread evenly, however few of them there are.
-const GOLDEN_RATIO: f64 = 1.618_033_988_749_895;
 
 #[derive(clap::Args)]
 pub struct Why {
@@ -63,6 +64,7 @@ impl Why {
         if let Some(of_members) = ask_members(&output, symptom) {
             println!("\nFrom what the members have recorded, `holdfastctl why` would answer:");
             of_members.sentences.iter().for_each(|sentence| println!("  {sentence}"));
+            clock_warning(&output).inspect(|warning| println!("{warning}"));
         }
 
         // A recorded plan means something else with another seed.
@@ -77,7 +79,33 @@ impl Why {
         println!("\nWith {} of {} seeds, {}.", reruns.len(), self.seeds, symptom.event(&output));
 
         faults.iter().for_each(|fault| print_without(fault, &reruns));
-        print_remedies(&output, symptom, &reruns);
+        print_fence(&output, symptom, &reruns);
+        self.print_ttl(&scenario, &reruns)
+    }
+
+    /// Offers only a TTL that has helped in every run. For a lost lock of an incident, it is the one of `incident`.
+    fn print_ttl(&self, scenario: &Scenario, reruns: &[Rerun]) -> Result<(), String> {
+        let Some(ttl_s_max) = reruns[0].ttl_s_max() else { return Ok(()) };
+
+        if scenario.incident.as_ref().is_some_and(|table| table.kind == Kind::LostLock) {
+            match recommend(scenario, Kind::LostLock, self.seeds).map_err(|failure| failure.to_string())? {
+                Some(Advice { variation: Variation { ttl_s: Some(ttl_s), .. }, run_count }) => println!(
+                    "With a TTL of {ttl_s} s, it happens in none of {run_count} runs, even if the fault begins just \
+                     before a renewal."
+                ),
+                _ => println!("No TTL helps, not even one that is far longer than the incident."),
+            }
+            return Ok(());
+        }
+
+        match sufficient_ttl_s(reruns) {
+            Some(ttl_s) => {
+                println!(
+                    "With a TTL of {ttl_s} s, it happens with 0 of them, and nothing else is lost instead."
+                )
+            }
+            None => println!("No TTL of up to {ttl_s_max} s helps with all of them."),
+        }
         Ok(())
     }
 
@@ -87,8 +115,7 @@ impl Why {
         let others = map(processor_count(), 1..self.seeds, |number| {
             let output = symptom
                 .reproduce(Plan { planted: plan.planted, ..scenario.plan(derive(plan.seed, number)) })?;
-            let mut rerun = Experiment::new(&output, symptom).rerun().clone();
-            rerun.renewal_shift = (number as f64 * GOLDEN_RATIO).fract();
+            let rerun = Experiment::new(&output, symptom).rerun().clone();
             rerun.is_like(first).then_some(rerun)
         });
         [first.clone()].into_iter().chain(others.into_iter().flatten()).collect()
@@ -103,38 +130,32 @@ fn count(reruns: &[Rerun], change: impl Fn(&Rerun) -> Trial + Sync) -> [usize; 2
 
 fn print_without(fault: &Fault, reruns: &[Rerun]) {
     let Fault { line, text, .. } = fault;
+    // Files of earlier releases have faults in their table, and these have no line.
+    let place = if *line == 0 { "this fault".to_owned() } else { format!("line {line}") };
     let without = |rerun: &Rerun| rerun.without(std::slice::from_ref(fault));
     let (sample, rest) = reruns.split_at(reruns.len().min(SAMPLE_SEEDS));
 
     let [mut same, mut other] = count(sample, without);
     if same == sample.len() && rest.len() > SAMPLE_SEEDS {
-        return println!("Without line {line}, it happens with all of the first {same} of them: {text}.");
+        return println!("Without {place}, it happens with all of the first {same} of them: {text}.");
     }
 
     let [further_same, further_other] = count(rest, without);
     same += further_same;
     other += further_other;
-    println!("Without line {line}, it happens with {same} of them: {text}.");
+    println!("Without {place}, it happens with {same} of them: {text}.");
     if other > 0 {
         println!("  With {other} of them, a step fails or a lock or lease is lost in another way.");
     }
 }
 
-/// Offers only what has helped in every run.
-fn print_remedies(output: &RunOutput, symptom: Symptom, reruns: &[Rerun]) {
+/// Tries a fence if a write without the lock has failed a step.
+fn print_fence(output: &RunOutput, symptom: Symptom, reruns: &[Rerun]) {
     let mut stale_writes = output.holders.iter().flat_map(|holder| locks::stale_writes(output, holder));
     if matches!(symptom, Symptom::FailedStep(_)) && stale_writes.any(|write| write.is_accepted) {
         match count(reruns, Rerun::with_fence) {
             [0, 0] => println!("With `fenced=true`, it happens with 0 of them."),
             [same, other] => println!("With `fenced=true`, {} of them still fail.", same + other),
         }
-    }
-
-    let Some(ttl_s_max) = reruns[0].ttl_s_max() else { return };
-    match Rerun::sufficient_ttl_for_all(reruns) {
-        Some(ttl_s) => {
-            println!("With a TTL of {ttl_s} s, it happens with 0 of them, and nothing else is lost instead.")
-        }
-        None => println!("No TTL of up to {ttl_s_max} s helps with all of them."),
     }
 }
