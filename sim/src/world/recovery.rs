@@ -23,8 +23,9 @@ const RESTART_NS_MAX: u64 = 20 * SECOND;
 
 /// Time for the leader to compare the hashes of a compaction.
 const COMPARISON_NS_MAX: u64 = 5 * SECOND;
-/// Time limit of the final reads.
+/// Time limit of the final reads. They begin with an election, so with a long timeout, that limit is a multiple of it.
 const FINAL_READS_NS_MAX: u64 = 60 * SECOND;
+const FINAL_READS_ELECTIONS_MAX: u64 = 10;
 
 /// Time for the watches to receive the last writes.
 pub const SETTLE_NS: u64 = 500 * MS;
@@ -223,7 +224,8 @@ impl World {
         if !self.clients.list.is_empty() {
             self.env.clock.schedule_after(SECOND, Event::Probe);
         }
-        self.env.clock.schedule_after(FINAL_READS_NS_MAX, Event::End);
+        let limit_ns = FINAL_READS_NS_MAX.max(FINAL_READS_ELECTIONS_MAX * self.env.plan.election_ns());
+        self.env.clock.schedule_after(limit_ns, Event::End);
     }
 
     /// Begins the final reads when every member has a leader and has applied the whole log.

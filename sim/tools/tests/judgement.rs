@@ -4,10 +4,12 @@ use std::path::Path;
 
 use holdfast_incident::go_client::renewal_interval_ms;
 use holdfast_incident::scenario::Kind;
+use holdfast_sim::plan::SECOND;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::scenario::incident::Variation;
 use holdfast_sim_tools::experiment::{Delay, Experiment, Rerun, Symptom, Trial};
 use holdfast_sim_tools::incident::advice::recommend;
-use holdfast_sim_tools::incident::clock_warning;
+use holdfast_sim_tools::incident::{clock_warning, replay};
 use holdfast_sim_tools::remedy::sufficient_ttl_s;
 use holdfast_sim_tools::shrink::shrink_lines;
 
@@ -164,6 +166,18 @@ fn wrong_clock_of_a_member_puts_its_records_in_doubt() {
     let warning = |fault: &str| clock_warning(&run(steps(&format!("holder ann; {fault}; after 2s"))).0);
     assert_has(&warning("clock m1 10").unwrap_or_default(), &["That of m1 is wrong"]);
     assert_eq!(warning("clock ann 10"), None);
+}
+
+#[test]
+fn correct_run_with_a_long_election_timeout_passes_the_checks() {
+    let variation = Variation { election_ns: Some(50 * SECOND), ..Variation::default() };
+    let text = "version = 2\ntiming.ordered_elections = false\nstep = ['at 1s pause 0 3s']\nincident.cause = 'paused'";
+    let scenario = Scenario::parse(Path::new("test.toml"), text.to_owned()).and_then(|it| it.with(variation));
+    let scenario = scenario.expect("it is valid");
+    let table = scenario.incident.as_ref().expect("it has the table");
+    for seed in 1..=3 {
+        replay(scenario.plan(seed), table).unwrap_or_else(|failure| panic!("{failure}"));
+    }
 }
 
 #[test]
