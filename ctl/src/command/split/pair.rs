@@ -134,11 +134,15 @@ impl Pair {
     fn lagging_side(&self) -> Option<usize> {
         (0..2).find(|&side| {
             let [own, other] = [side, 1 - side].map(|side| &self.sources[side]);
-            let shared_count = own.members.iter().filter(|member| other.members.contains(member)).count();
+            let shared_count = own.member_ids().iter().filter(|id| other.member_ids().contains(id)).count();
             let is_member = own.cluster_id == other.cluster_id && shared_count > 1;
 
             // The first start of a member that has founded or joined the cluster looks like the start of a side.
-            let has_left = self.origin.as_ref().is_some_and(|it| it.side != side || it.kind == Kind::Forced);
+            let has_left = self.origin.as_ref().is_some_and(|origin| match origin.kind {
+                Kind::Forced => true,
+                Kind::Restored => origin.side != side,
+                Kind::Empty => false,
+            });
             let has_own_writes = self.comparison.first_own[side] <= own.revision;
             let is_behind = matches!(own.store, Store::Stopped(_)) && own.revision <= other.revision;
             is_member && is_behind && !has_left && !has_own_writes
