@@ -72,8 +72,6 @@ pub struct CoreLoopParts<C> {
     /// Notified once, when the member has published its name and client URLs in the log. Clients are served only
     /// after that.
     pub publish: Option<oneshot::Sender<()>>,
-    /// `--record-client-addresses`.
-    pub records_addresses: bool,
     pub journal: JournalWriter,
     pub progress: Progress,
 }
@@ -100,6 +98,8 @@ pub struct CoreLoop<C> {
     next_tick: Instant,
     /// The time at which the latest turn began.
     turn_at: Instant,
+    /// `--record-client-addresses`.
+    records_addresses: bool,
     /// The last reading of the wall clock that the node has received.
     wall_ms: Option<i64>,
     /// When the node returned the effects of that turn.
@@ -125,6 +125,7 @@ impl<C: MemberClock> CoreLoop<C> {
         memory: MemoryKeeper,
         recovery: RecoveryQueues,
         parts: CoreLoopParts<C>,
+        records_addresses: bool,
     ) -> CoreLoop<C> {
         let next_tick = Instant(parts.clock.ticking_now().0 + parts.tick_ns);
         let streams = Streams::new(&parts.metrics.store.watch);
@@ -149,6 +150,7 @@ impl<C: MemberClock> CoreLoop<C> {
             effects: Effects { list: Vec::new(), wake_at: Some(Instant(0)) },
             next_tick,
             turn_at: Instant(0),
+            records_addresses,
             wall_ms: None,
             stepped_at: Clock::now(),
             was_leader_known: false,

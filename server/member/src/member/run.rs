@@ -271,11 +271,10 @@ async fn assemble<D: Disk, C: MemberClock>(
         slow_apply: config.monitoring.warning_apply_duration,
         auto_compaction: config.store.auto_compaction,
         publish: Some(publish),
-        records_addresses: config.clients.record_addresses,
         journal,
         progress,
     };
-    let core = CoreLoop::new(node, memory, recovery, parts);
+    let core = CoreLoop::new(node, memory, recovery, parts, config.clients.record_addresses);
     let writers = Writers { log, spares, watermark, checkpoints };
     Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links })
 }

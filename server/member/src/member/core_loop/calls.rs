@@ -64,7 +64,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 let report =
                     RequestReport::begin(&self.node, &self.parts.metrics, origin, (&credentials, &request));
                 let mut pending = PendingRequest::new(&request, self.turn_at, origin, credentials.clone());
-                if !self.parts.records_addresses {
+                if !self.records_addresses {
                     pending.hide_address();
                 } else if let Some(address) = address_of_writer(origin, &request) {
                     self.node.pass(FurtherInput::Sender(waiter, address));
