@@ -6,6 +6,7 @@ mod auth;
 mod cluster;
 mod endpoint;
 mod journal;
+pub(crate) mod json_bytes;
 mod kv;
 mod lease;
 mod live;

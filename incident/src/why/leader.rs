@@ -206,7 +206,7 @@ fn outage(
             member == it.member && entry.at_ms >= it.until_ms && entry.event == follows
         })
     };
-    // Nobody sees when members end together, so they may return at any times before the next election.
+    // No member sees when all end together, so they may return at any times before the next election.
     let is_concurrent = |it: &Trouble| {
         it.from_ms < own.until_ms.min(next_ms) && it.until_ms > own.from_ms
             || !(own.is_start_known && it.is_start_known)

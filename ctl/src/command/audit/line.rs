@@ -6,6 +6,7 @@ use holdfast_api::proto::holdfast::v1::{Detail, TrailEntry};
 use serde::Deserialize;
 
 use crate::go::json::{self, Object};
+use crate::output::json_bytes::with_bytes;
 use crate::output::screen::plain;
 use crate::stamps::words;
 
@@ -47,14 +48,6 @@ fn with_detail(object: Object, Detail { name, value }: &Detail) -> Object {
     match serde_json::from_slice::<serde_json::Value>(value) {
         Ok(literal) if is_literal => object.raw(&name, literal),
         _ => with_bytes(object, &name, value),
-    }
-}
-
-/// Adds bytes as a text if they are UTF-8, and otherwise in base64 under another name.
-fn with_bytes(object: Object, name: &str, bytes: &[u8]) -> Object {
-    match str::from_utf8(bytes) {
-        Ok(text) => object.raw(name, json::string(text)),
-        Err(_) => object.bytes(&format!("{name}_base64"), bytes),
     }
 }
 

@@ -5,6 +5,7 @@ use holdfast_incident::words::printable;
 
 use super::file::SavedChange;
 use crate::go::json::{Object, list, string};
+use crate::output::json_bytes::with_bytes;
 use crate::output::screen::list_item;
 use crate::output::{Lines, Printable, Style, Unsupported};
 
@@ -58,14 +59,6 @@ pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Adds bytes as text, or in base64 under another name if they are not UTF-8.
-pub fn with_key(object: Object, name: &str, key: &[u8]) -> Object {
-    match std::str::from_utf8(key) {
-        Ok(text) => object.raw(name, string(text)),
-        Err(_) => object.bytes(&format!("{name}_base64"), key),
-    }
-}
-
 impl Outcome<'_> {
     fn each(&self) -> impl Iterator<Item = (&SavedChange, Fate)> {
         self.changes.iter().zip(self.fates.iter().copied())
@@ -109,7 +102,7 @@ impl Printable for Outcome<'_> {
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
         let object = |change: &SavedChange| {
             let operation = if change.value.is_some() { "put" } else { "delete" };
-            with_key(Object::new(), "key", &change.key.0).text("operation", operation)
+            with_bytes(Object::new(), "key", &change.key.0).text("operation", operation)
         };
         let with_fate =
             |wanted: Fate| list(self.each().filter(|(_, it)| *it == wanted).map(|(it, _)| object(it)));

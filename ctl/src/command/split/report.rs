@@ -9,10 +9,11 @@ use holdfast_incident::words::{date_and_time, lease, printable};
 
 use super::comparison::{Difference, DoubleLock};
 use super::log::Change;
-use super::outcome::{count, with_key};
+use super::outcome::count;
 use super::pair::Pair;
 use crate::command::journal::time_text;
 use crate::go::json::{Object, list, string};
+use crate::output::json_bytes::with_bytes;
 use crate::output::screen::{list_item, paragraph};
 use crate::output::{Lines, Printable, Style, Unsupported};
 use crate::stamps::words;
@@ -138,7 +139,7 @@ impl Report<'_> {
     }
 
     fn change_json(&self, side: usize, change: &Change) -> Object {
-        let object = with_key(Object::new(), "key", &change.key)
+        let object = with_bytes(Object::new(), "key", &change.key)
             .text("operation", if change.put.is_some() { "put" } else { "delete" })
             .number("revision", change.revision)
             .text("lease", &if change.lease() == 0 { String::new() } else { lease(change.lease()) });
@@ -222,10 +223,10 @@ impl Printable for Report<'_> {
             .object("start", origin);
 
         let conflicts = self.conflicts.iter().map(|it| {
-            self.both_json(with_key(Object::new(), "key", it.key()), it.last.each_ref().map(Option::as_ref))
+            self.both_json(with_bytes(Object::new(), "key", it.key()), it.last.each_ref().map(Option::as_ref))
         });
         let locks = comparison.double_locks.iter().map(|lock| {
-            self.both_json(with_key(Object::new(), "name", &lock.name), lock.holders.each_ref().map(Some))
+            self.both_json(with_bytes(Object::new(), "name", &lock.name), lock.holders.each_ref().map(Some))
         });
         let object = Object::new()
             .raw("is_split", true)
