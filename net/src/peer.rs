@@ -31,6 +31,8 @@ use std::time::Duration;
 
 pub use accept::{PeerService, REMOVED, ResponseFrames, SENDER_REMOVED};
 use bytes::Bytes;
+#[cfg(not(madsim))]
+pub(crate) use dial::reason;
 pub use dial::{Dial, dial};
 #[doc(hidden)]
 pub use hello::Hello;

@@ -11,11 +11,19 @@
 #[cfg(not(madsim))]
 mod calls;
 #[cfg(not(madsim))]
+mod collector;
+#[cfg(not(madsim))]
 mod export;
+#[cfg(not(madsim))]
+mod export_log;
 mod otlp;
+mod queue;
 pub(crate) mod requests;
+#[cfg(not(madsim))]
+mod retries;
 
 use std::cell::RefCell;
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
@@ -24,9 +32,9 @@ pub use calls::Tracer;
 #[cfg(not(madsim))]
 pub use export::{Exporter, is_address};
 use prost::Message as _;
-use tokio::sync::mpsc;
 
 use self::otlp::{Attribute, Event, Value};
+use self::queue::Queue;
 
 /// Keys and other texts of clients are cut after this length.
 const TEXT_BYTES_MAX: usize = 256;
@@ -53,8 +61,7 @@ struct Parent {
     /// The header `tracestate`.
     trace_state: Bytes,
     is_range_stream: bool,
-    /// Takes encoded spans. If it is full, they are dropped.
-    queue: mpsc::Sender<Vec<u8>>,
+    queue: Arc<Queue>,
 }
 
 impl Span {
@@ -115,11 +122,8 @@ impl Span {
 
 impl Drop for Span {
     fn drop(&mut self) {
-        if let Ok(place) = self.as_parent.queue.try_reserve() {
-            self.message.end_unix_ns =
-                self.message.end_unix_ns.or_else(|| Some(self.unix_ns(Instant::now())));
-            place.send(self.message.encode_to_vec());
-        }
+        self.message.end_unix_ns = self.message.end_unix_ns.or_else(|| Some(self.unix_ns(Instant::now())));
+        self.as_parent.queue.push(self.message.encode_to_vec().into());
     }
 }
 

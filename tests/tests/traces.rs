@@ -20,25 +20,22 @@ const WAITS: [&str; 5] = ["wait_queue", "wait_leader", "wait_disk", "wait_majori
 
 struct Collector {
     process: Child,
-    address_flag: String,
     output: PathBuf,
 }
 
 impl Collector {
-    async fn start(scratch: &Path) -> Option<Collector> {
+    async fn start(scratch: &Path, address: &str) -> Option<Collector> {
         or_skip(Group::Clients.check_selected())?;
         let programs = or_skip(build_go(&Path::new(env!("CARGO_MANIFEST_DIR")).join("collector"), scratch))?;
 
-        let address = format!("127.0.0.1:{}", free_port());
         let output = scratch.join("spans");
         let mut command = Command::new(programs.join("collector"));
         command
-            .arg(&address)
+            .arg(address)
             .stdin(Stdio::piped())
             .stdout(File::create(&output).expect("scratch is writable"));
 
-        let address_flag = format!("--distributed-tracing-address={address}");
-        let collector = Collector { process: command.spawn().expect("it is built"), address_flag, output };
+        let collector = Collector { process: command.spawn().expect("it is built"), output };
         until("the collector listens", async || !collector.spans().is_empty()).await;
         Some(collector)
     }
@@ -128,10 +125,11 @@ async fn check_waits(collector: &Collector, write: &Value) {
 #[tokio::test]
 async fn collector_gets_the_spans_of_etcd_and_the_waits_of_a_write() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let Some(collector) = Collector::start(scratch.path()).await else { return };
+    let address = format!("127.0.0.1:{}", free_port());
+    let Some(collector) = Collector::start(scratch.path(), &address).await else { return };
     let flags = [
         "--enable-distributed-tracing",
-        &collector.address_flag,
+        &format!("--distributed-tracing-address={address}"),
         "--distributed-tracing-service-name=store",
         "--distributed-tracing-instance-id=one",
         "--distributed-tracing-sampling-rate=1000000",
@@ -168,6 +166,32 @@ async fn collector_gets_the_spans_of_etcd_and_the_waits_of_a_write() {
 }
 
 #[tokio::test]
+async fn spans_arrive_after_a_restart_of_the_collector() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let address = format!("127.0.0.1:{}", free_port());
+    let Some(collector) = Collector::start(scratch.path(), &address).await else { return };
+    let flags = ["--enable-distributed-tracing", &format!("--distributed-tracing-address={address}")];
+    let server = Server::start(Program::holdfast(), scratch.path(), &flags);
+
+    let trace = format!("{:032x}", 1);
+    let caller = json!({ "trace": trace, "id": CALLER_SPAN });
+    let mut client = Client::new(&server.endpoint());
+    client.kv.put(in_trace(&trace, "01", put("k"))).await.expect("served");
+    collector.child(&caller, "etcdserverpb.KV/Put").await;
+
+    drop(collector);
+    let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
+    client.kv.range(in_trace(&trace, "01", range)).await.expect("served");
+    until_logged(&server, &["cannot export traces"]).await;
+
+    let second_scratch = tempfile::tempdir().expect("a scratch directory");
+    let collector = Collector::start(second_scratch.path(), &address).await.expect("it has started before");
+    let call = collector.child(&caller, "etcdserverpb.KV/Range").await;
+    collector.child(&call, "range").await;
+    until_logged(&server, &["traces are exported again"]).await;
+}
+
+#[tokio::test]
 async fn member_serves_and_stops_while_its_collector_is_silent() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = format!("--distributed-tracing-address={}", silent.local_addr().expect("it is bound"));
@@ -182,6 +206,7 @@ async fn member_serves_and_stops_while_its_collector_is_silent() {
     }
 
     until_logged(&server, &["cannot export traces"]).await;
+    until_logged(&server, &["spans of traces are lost", "the queue is full"]).await;
     server.terminate();
     assert!(server.log().contains("closed etcd server"), "{}", server.log_tail());
 }

@@ -4,16 +4,17 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
-use tokio::sync::mpsc;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::otlp::{self, Attribute};
+use super::queue::Queue;
 use super::{CURRENT_PARENT, Parent, Span, short_text};
 use crate::headers;
 use crate::listen::Call;
@@ -40,7 +41,7 @@ const SERVER_ERRORS: [Code; 6] = [
 #[derive(Clone, Debug)]
 pub struct Tracer {
     pub(super) samples_per_million: u32,
-    pub(super) queue: mpsc::Sender<Vec<u8>>,
+    pub(super) queue: Arc<Queue>,
 }
 
 /// The header `traceparent`.
@@ -76,7 +77,7 @@ impl Tracer {
             span_id,
             trace_state: trace_state.unwrap_or_default().to_owned().into(),
             is_range_stream: method == "etcdserverpb.KV/RangeStream",
-            queue: self.queue.clone(),
+            queue: Arc::clone(&self.queue),
         };
 
         let mut span =

@@ -1,52 +1,60 @@
 //! Sends spans to a collector, by OTLP over gRPC without TLS, as etcd does. No request ever waits for it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::encoded::EncodedCodec;
-use http::uri::{Authority, PathAndQuery};
+use bytes::Bytes;
+use http::uri::Authority;
 use prost::Message as _;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
-use tonic::client::Grpc;
 use tonic::transport::Endpoint;
-use tonic::{Request, Status};
-use tracing::{info, warn};
 
-use super::Tracer;
-use super::otlp::{Attribute, ExportRequest, Resource, ResourceSpans, Scope, ScopeSpans};
+use super::collector::Collector;
+use super::export_log::{ExportLog, report_losses};
+use super::otlp::{Attribute, ExportRequest, PartialSuccess, Resource, ResourceSpans, Scope, ScopeSpans};
+use super::queue::Queue;
+use super::retries::Retries;
+use super::{Tracer, short_text};
 
-const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+/// In Go's gRPC, these may precede a host and a port.
+const RESOLVERS: [&str; 2] = ["dns:///", "passthrough:///"];
 
 /// As in Go's gRPC, it precedes the path of a socket file.
 const UNIX_SCHEME: &str = "unix:";
 
-/// A span usually has 100 to 200 bytes, and at most 1,500.
-const QUEUED_SPANS_MAX: usize = 4096;
+/// Such a batch stays below the 4 MiB that collectors accept by default.
 const BATCH_SPANS_MAX: usize = 1024;
 
 /// How long spans are gathered after a batch that was not full.
 const GATHER: Duration = Duration::from_millis(50);
 
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// A pause after a failure is lengthened by a random factor up to this one, so that members do not return together.
+const JITTER_MAX: f64 = 1.25;
 
 pub struct Exporter {
-    url: String,
-    endpoint: Endpoint,
+    collector: Collector,
     resource: Resource,
-    queue: mpsc::Receiver<Vec<u8>>,
-    /// `None`: the next batch opens a connection.
-    client: Option<Grpc<tonic::transport::Channel>>,
+    queue: Arc<Queue>,
+    log: ExportLog,
 }
+
+/// The member stops, and the collector cannot be sent anything now.
+struct Stopped;
 
 /// Whether a collector can have this address.
 pub fn is_address(text: &str) -> bool {
+    let text = without_resolver(text);
     match text.strip_prefix(UNIX_SCHEME) {
         Some(path) => !path.trim_start_matches('/').is_empty(),
         None => {
             text.parse::<Authority>().is_ok_and(|address| address.port().is_some() && !text.contains('@'))
         }
     }
+}
+
+fn without_resolver(address: &str) -> &str {
+    RESOLVERS.iter().find_map(|resolver| address.strip_prefix(resolver)).unwrap_or(address)
 }
 
 impl Exporter {
@@ -57,6 +65,7 @@ impl Exporter {
         instance_id: &str,
         samples_per_million: u32,
     ) -> (Tracer, Exporter) {
+        let address = without_resolver(address);
         let host = if address.starts_with(':') { "localhost" } else { "" };
         let scheme = if address.starts_with(UNIX_SCHEME) { "" } else { "http://" };
         let url = format!("{scheme}{host}{address}");
@@ -67,49 +76,120 @@ impl Exporter {
             attributes.push(Attribute::new("service.instance.id", instance_id));
         }
 
-        let (sender, queue) = mpsc::channel(QUEUED_SPANS_MAX);
-        let exporter = Exporter { url, endpoint, resource: Resource { attributes }, queue, client: None };
-        (Tracer { samples_per_million, queue: sender }, exporter)
+        let tracer = Tracer { samples_per_million, queue: Arc::default() };
+        let exporter = Exporter {
+            collector: Collector::new(endpoint),
+            resource: Resource { attributes },
+            queue: Arc::clone(&tracer.queue),
+            log: ExportLog::new(url),
+        };
+        (tracer, exporter)
     }
 
-    /// Exports until the member stops. A batch that fails is dropped.
-    pub async fn run(mut self, mut is_stopping: watch::Receiver<bool>) {
-        let mut has_failed = false;
-        loop {
-            let mut spans = Vec::new();
-            tokio::select! {
-                biased;
-                1.. = self.queue.recv_many(&mut spans, BATCH_SPANS_MAX) => {}
-                _ = is_stopping.wait_for(|is_stopping| *is_stopping) => return,
-            }
+    /// Exports until the member stops, and then what is left, as long as the collector takes it at once.
+    pub async fn run(self, is_stopping: watch::Receiver<bool>) {
+        let queue = Arc::clone(&self.queue);
+        let export = async {
+            self.export_all(is_stopping.clone()).await;
+            // The last losses are reported meanwhile.
+            tokio::task::yield_now().await;
+        };
 
-            let mut pause = if spans.len() < BATCH_SPANS_MAX { GATHER } else { Duration::ZERO };
-            let sent = timeout(EXPORT_TIMEOUT, self.send(spans)).await;
-            match sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("the collector does not respond"))) {
-                Ok(()) if std::mem::take(&mut has_failed) => info!("traces are exported again"),
-                Ok(()) => {}
-                Err(status) => {
-                    if !std::mem::replace(&mut has_failed, true) {
-                        let address = &self.url;
-                        warn!(address, error = status.message(), "cannot export traces; spans are dropped");
-                    }
-                    self.client = None;
-                    pause = PAUSE_AFTER_FAILURE;
-                }
-            }
-
-            timeout(pause, is_stopping.wait_for(|is_stopping| *is_stopping)).await.ok();
+        tokio::select! {
+            biased;
+            () = report_losses(&queue, is_stopping.clone()) => {}
+            () = export => {}
         }
     }
 
-    async fn send(&mut self, spans: Vec<Vec<u8>>) -> Result<(), Status> {
-        let scope_spans = ScopeSpans { scope: Scope { name: "holdfast".to_owned() }, spans };
-        let batch =
-            ExportRequest { resource_spans: ResourceSpans { resource: self.resource.clone(), scope_spans } };
-        let request = Request::new(batch.encode_to_vec().into());
+    async fn export_all(mut self, mut is_stopping: watch::Receiver<bool>) {
+        loop {
+            let spans = tokio::select! {
+                biased;
+                spans = self.queue.oldest(BATCH_SPANS_MAX) => spans,
+                _ = is_stopping.wait_for(|is_stopping| *is_stopping) => return,
+            };
+            let span_count = spans.len();
 
-        let client = self.client.get_or_insert_with(|| Grpc::new(self.endpoint.connect_lazy()));
-        client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        client.unary(request, PathAndQuery::from_static(EXPORT), EncodedCodec).await.map(drop)
+            if let Err(Stopped) = self.deliver(spans, &mut is_stopping).await {
+                return;
+            }
+
+            if span_count < BATCH_SPANS_MAX {
+                pause(GATHER, &mut is_stopping).await.ok();
+            }
+        }
+    }
+
+    /// Sends the oldest spans of the queue until they are accepted or given up, and removes them.
+    async fn deliver(
+        &mut self,
+        spans: Vec<Bytes>,
+        is_stopping: &mut watch::Receiver<bool>,
+    ) -> Result<(), Stopped> {
+        let span_count = spans.len();
+        let batch = self.encode(spans);
+        let mut retries = Retries::default();
+
+        loop {
+            let status = match self.collector.export(&batch).await {
+                Ok(partial_success) => {
+                    self.settle(span_count, &partial_success);
+                    return Ok(());
+                }
+                Err(status) => status,
+            };
+            self.log.failed(&status);
+
+            let advice = retries.after_failure(&status);
+            if !advice.retries {
+                self.queue.remove_oldest(span_count);
+                let reason = format!("{:?}: {}", status.code(), short_text(status.message().as_bytes()));
+                self.queue.count_lost(span_count, reason.into());
+            }
+
+            // A shutdown allows one more attempt, unless the collector has asked for the pause.
+            let was_stopping = *is_stopping.borrow();
+            let paused = pause(advice.pause.mul_f64(rand::random_range(1.0..JITTER_MAX)), is_stopping).await;
+            if was_stopping || advice.is_throttled {
+                paused?;
+            }
+
+            if !advice.retries {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Removes a batch that the collector has accepted, or of which it has rejected a part for good.
+    fn settle(&mut self, span_count: usize, partial_success: &PartialSuccess) {
+        self.queue.remove_oldest(span_count);
+        self.log.accepted();
+
+        let PartialSuccess { rejected_spans, error_message } = partial_success;
+        let rejected_count = usize::try_from(*rejected_spans).unwrap_or(0).min(span_count);
+        if rejected_count > 0 {
+            let reason = format!("the collector has rejected them: {}", short_text(error_message.as_bytes()));
+            self.queue.count_lost(rejected_count, reason.into());
+        } else if !error_message.is_empty() {
+            self.log.warned(error_message);
+        }
+    }
+
+    fn encode(&self, spans: Vec<Bytes>) -> Vec<u8> {
+        let scope_spans = ScopeSpans { scope: Scope { name: "holdfast".to_owned() }, spans };
+        let resource_spans = ResourceSpans { resource: self.resource.clone(), scope_spans };
+        ExportRequest { resource_spans }.encode_to_vec()
     }
 }
+
+/// Waits for this time, or until the member stops.
+async fn pause(length: Duration, is_stopping: &mut watch::Receiver<bool>) -> Result<(), Stopped> {
+    match timeout(length, is_stopping.wait_for(|is_stopping| *is_stopping)).await {
+        Ok(_) => Err(Stopped),
+        Err(_elapsed) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,7 @@
-//! The messages of OTLP, with the fields that a member sends.
+//! The messages of OTLP, with the fields that a member uses.
 //!
-//! Source: opentelemetry-proto 1.11 `trace/v1/trace.proto`, `common/v1/common.proto`.
+//! Source: opentelemetry-proto 1.11 `trace/v1/trace.proto`, `common/v1/common.proto`,
+//! `collector/trace/v1/trace_service.proto`.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -18,6 +19,21 @@ pub const ERROR: i32 = 2;
 pub struct ExportRequest {
     #[prost(message, required, tag = 1)]
     pub resource_spans: ResourceSpans,
+}
+
+#[derive(Message)]
+pub struct ExportResponse {
+    #[prost(message, required, tag = 1)]
+    pub partial_success: PartialSuccess,
+}
+
+/// Empty if the collector has accepted all spans and has no warning.
+#[derive(Message)]
+pub struct PartialSuccess {
+    #[prost(int64, tag = 1)]
+    pub rejected_spans: i64,
+    #[prost(string, tag = 2)]
+    pub error_message: String,
 }
 
 #[derive(Message)]
@@ -39,8 +55,8 @@ pub struct ScopeSpans {
     #[prost(message, required, tag = 1)]
     pub scope: Scope,
     /// Each is an encoded `Span`.
-    #[prost(bytes = "vec", repeated, tag = 2)]
-    pub spans: Vec<Vec<u8>>,
+    #[prost(bytes = "bytes", repeated, tag = 2)]
+    pub spans: Vec<Bytes>,
 }
 
 #[derive(Message)]
