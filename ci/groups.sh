@@ -20,7 +20,7 @@ group console "the console and the simulator's page in a browser" \
 group clients "programs in other languages, the client of Kubernetes, proxies, alerts, traces and S3" \
     docs/{monitoring,proxies,recipes} server/lab ctl/src/archive/{http,s3}.rs tests/bbolt tests/clients/kubernetes \
     'net/src/spans*' tests/collector tests/tests/{archives/s3,kubernetes,proxies,recipes,traces}.rs
-group packages "the tarball, the lab's packages and the chart" \
+group packages "the tarball, the .deb, the .rpm, the lab's packages and the chart" \
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
 group coverage "the share of the core that random seeds reach" ci/coverage.txt

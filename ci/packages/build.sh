@@ -112,8 +112,8 @@ pack_rpm() {
     mv "$root"/usr/share/doc/holdfast/LICENSE* "$root/usr/share/licenses/holdfast"
     rpmbuild --quiet -bb --target "$machine" --define "_topdir $root-build" --define "package_version $version" \
         --define "tree $root" --define "day $(date -u -d "@$SOURCE_DATE_EPOCH" '+%a %b %d %Y')" \
-        ci/packages/rpm/holdfast.spec > /dev/null
-    mv "$root-build/RPMS/$machine"/*.rpm "$dist"
+        --define "_binary_payload w$xz_level.xzdio" ci/packages/rpm/holdfast.spec > /dev/null
+    mv "$root-build/RPMS/$machine/$rpm" "$dist"
 }
 
 pack_deb() {
@@ -128,7 +128,7 @@ pack_deb() {
     (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum > DEBIAN/md5sums)
     size=$(find "$root/usr" -type f -printf '%s\n' | awk '{ bytes += $1 } END { print int(bytes / 1024) }')
     sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/" ci/packages/debian/control > "$root/DEBIAN/control"
-    dpkg-deb --root-owner-group -Zxz --build "$root" "$dist/holdfast_${version}_$architecture.deb" > /dev/null
+    dpkg-deb --root-owner-group -Zxz -z"$xz_level" --build "$root" "$dist/$deb" > /dev/null
 }
 
 # copy_licences ROOT PACKAGE...: copies the licences of Debian's packages, and says where their sources are.

@@ -1,7 +1,6 @@
 # ci/package defines `package_version`, `tree` and `day`. The programs are built and stripped already.
 %global __os_install_post %{nil}
 %global _build_id_links none
-%global _binary_payload w6.xzdio
 %global _buildhost reproducible
 %global clamp_mtime_to_source_date_epoch 1
 %global use_source_date_epoch_as_buildtime 1
