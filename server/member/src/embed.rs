@@ -14,6 +14,7 @@
 //! # Ok::<(), holdfast_server::embed::Error>(())
 //! ```
 
+mod children;
 mod flags;
 mod thread;
 
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use self::children::Children;
 use self::thread::{Phase, SharedPhase};
 use crate::logs::announce;
 use crate::serve::{ServeError, Setup};
@@ -91,6 +93,7 @@ impl Member {
         announce::remarks(&config.remarks);
         crate::host::memory::apply_limit(&mut config.memory);
 
+        let children = Children::watch().map_err(ServeError::Runtime)?;
         let mut setup = Setup::new(&config)?;
         setup.connection_limits.clients = crate::host::open_files::embedded_client_limit();
 
@@ -101,7 +104,8 @@ impl Member {
 
         let phase = Arc::new(SharedPhase::default());
         let (is_stopping, stop) = watch::channel(false);
-        let thread = thread::start(config, setup, Arc::clone(&phase), stop).map_err(ServeError::Thread)?;
+        let thread =
+            thread::start(config, setup, children, Arc::clone(&phase), stop).map_err(ServeError::Thread)?;
         Ok(Member { client_urls, client_http_urls, metrics_urls, phase, is_stopping, thread: Some(thread) })
     }
 

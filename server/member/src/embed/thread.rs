@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 use super::Error;
+use super::children::Children;
 use crate::config::ServerConfig;
 use crate::disk::data_dir::DataDir;
 use crate::event::Event;
@@ -51,6 +52,7 @@ impl SharedPhase {
 pub fn start(
     config: ServerConfig,
     setup: Setup,
+    children: Children,
     phase: Arc<SharedPhase>,
     stop: watch::Receiver<bool>,
 ) -> io::Result<JoinHandle<()>> {
@@ -65,6 +67,7 @@ pub fn start(
         });
 
         drop(locked);
+        children.wait_until_they_have_closed_files();
         program.phase.set(Phase::Ended(match result {
             Ok(Ending::Terminate | Ending::Interrupt) => Ok(()),
             Ok(Ending::Removed) => Err(Error::Removed),
