@@ -45,7 +45,8 @@ impl<'a> Steps<'a> {
             names: members.iter().map(|member| names.of(*member)).collect(),
             members,
             steps: Vec::new(),
-            first_ms: subject.from_ms - LEAD_MS,
+            // In a file with wrong times, the span may begin after its event.
+            first_ms: subject.from_ms.min(subject.at_ms) - LEAD_MS,
             last_ms: subject.at_ms + AFTERMATH_MS_MAX,
             assumptions: Vec::new(),
         };
