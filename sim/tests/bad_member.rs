@@ -115,3 +115,9 @@ fn members_stop_for_no_wrong_witness() {
     let (result, _) = run_plan(draw(0x0b2e_38dd_f247_d78b, Profile::Auth, Some(3)), false);
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }
+
+#[test]
+fn copy_may_take_the_place_of_an_original_that_has_stopped_before() {
+    let seed = 5_611_282_937_289_713_872;
+    combination(599, seed).run(seed, &Transcript::new(false)).expect("the combination has a way out");
+}

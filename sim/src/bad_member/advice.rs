@@ -106,6 +106,7 @@ fn end_drills(world: &mut World) {
             "copy-displaces-nobody",
             world.machines[original].process.is_some()
                 || world.started_at[&copy] <= world.started_at[&original]
+                || world.lone_copies.contains(&copy)
                 || !follows(world, copy),
             "the copy of m{original} has displaced it"
         );

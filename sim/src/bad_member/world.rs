@@ -63,6 +63,8 @@ pub struct World {
     pub step: u64,
     /// The step at which each machine was last started.
     pub started_at: BTreeMap<usize, u64>,
+    /// The copies whose original was down at their last start. Such a copy may take its place.
+    pub lone_copies: BTreeSet<usize>,
     transcript: Transcript,
     /// The messages on their way. Both directions are open, or neither.
     connections: BTreeMap<Link, VecDeque<Input>>,
@@ -102,6 +104,7 @@ impl World {
             clocks: Clocks::Right,
             step: 0,
             started_at: BTreeMap::new(),
+            lone_copies: BTreeSet::new(),
             transcript,
             connections: BTreeMap::new(),
             sightings: BTreeMap::new(),
@@ -163,6 +166,12 @@ impl World {
 
         let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS), &[]);
         self.started_at.insert(m, self.step);
+        if self.machines[m].copy_of.is_some_and(|original| self.node(original).is_none()) {
+            self.lone_copies.insert(m);
+        } else {
+            self.lone_copies.remove(&m);
+        }
+
         self.machines[m].exit = started.as_ref().err().map(|why| match why.contains("permanently removed") {
             true => Exit::RemovedInOwnData,
             false => Exit::Unreadable,
