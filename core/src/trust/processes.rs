@@ -28,9 +28,9 @@ struct Process {
     /// Its term and the end of its log in its first introduction.
     first_term: Term,
     first_last: Position,
-    /// The ticks of its first introduction, and of its last two.
+    /// The ticks of its first introduction, and of its last two. `None`: it has been heard only once.
     first_tick: u64,
-    previous_tick: u64,
+    previous_tick: Option<u64>,
     last_tick: u64,
 }
 
@@ -62,7 +62,7 @@ impl Processes {
         if let Some(process) = self.0.iter_mut().find(|process| is_sender(process)) {
             process.is_serving = is_serving;
             if tick >= process.last_tick + burst_ticks {
-                process.previous_tick = std::mem::replace(&mut process.last_tick, tick);
+                process.previous_tick = Some(std::mem::replace(&mut process.last_tick, tick));
             }
         } else {
             if self.0.len() == PROCESSES_MAX {
@@ -75,7 +75,7 @@ impl Processes {
                 first_term: other.term,
                 first_last: other.last,
                 first_tick: tick,
-                previous_tick: tick,
+                previous_tick: None,
                 last_tick: tick,
             });
         }
@@ -121,7 +121,13 @@ impl Process {
     /// Whether these are two processes, and each has been heard twice since the other one appeared.
     fn overlaps(&self, other: &Process) -> bool {
         let are_two = self.run != other.run || self.has_moved != other.has_moved;
-        are_two && self.previous_tick > other.first_tick && other.previous_tick > self.first_tick
+        are_two
+            && self.was_heard_twice_after(other.first_tick)
+            && other.was_heard_twice_after(self.first_tick)
+    }
+
+    fn was_heard_twice_after(&self, tick: u64) -> bool {
+        self.previous_tick.is_some_and(|previous_tick| previous_tick > tick)
     }
 }
 

@@ -100,6 +100,11 @@ fn second_process_is_named_only_while_the_first_goes_on() {
 }
 
 #[test]
+fn one_late_introduction_of_a_forgotten_run_names_nobody() {
+    assert_eq!(duplicate_after([&[0, 30], &[27, 37, 47]]), None);
+}
+
+#[test]
 fn damaged_data_is_set_aside_only_for_its_own_cluster() {
     let sighting = Sighting { first_run: run(1, 2), run: run(1, 2), frame: Lsn(9) };
     let ledger = Ledger {
