@@ -136,11 +136,9 @@ pub fn create_zeroed(
     let file = syscall_log.open_file(flush_method.options().create(true).truncate(true), path, true)?;
     let file = DurableFile { file, flush_method };
     let mut zeros = AlignedBuffer::zeroed(FILL_BYTES);
-    let mut offset = 0;
-    while offset < length {
-        zeros.length = usize::try_from(length - offset).map_or(FILL_BYTES, |left| left.min(FILL_BYTES));
+    for offset in (0..length).step_by(FILL_BYTES) {
+        zeros.truncate(usize::try_from(length - offset).unwrap_or(FILL_BYTES));
         file.write(offset, &zeros)?;
-        offset += zeros.length as u64;
     }
     if flush_method == FlushMethod::Never {
         return Ok(());
@@ -181,47 +179,47 @@ pub fn flush_directory(path: &Path, flush_method: FlushMethod, syscall_log: &Sys
 }
 
 /// A buffer whose contents are aligned for direct writes.
-/// Shape: the contents begin at `start` in `storage`, which is never moved after that.
+/// Shape: the contents begin at `start` in `storage`, which has the capacity for them and is therefore never moved.
 #[derive(Debug, Default)]
 pub struct AlignedBuffer {
     storage: Vec<u8>,
     start: usize,
-    length: usize,
 }
 
 impl AlignedBuffer {
     fn zeroed(length: usize) -> AlignedBuffer {
         let mut buffer = AlignedBuffer::default();
-        buffer.reserve(length);
-        buffer.length = length;
+        buffer.clear_for(length);
+        buffer.storage.resize(buffer.start + length, 0);
         buffer
     }
 
-    /// Makes space for `length` bytes, which are zeros or old contents. The storage is kept if it is large enough.
-    fn reserve(&mut self, length: usize) {
+    /// Empties the buffer, and makes space for `length` bytes. The space is not written, so a member near its memory
+    /// limit pays only for what it fills.
+    fn clear_for(&mut self, length: usize) {
         let needed = length + ALIGNMENT;
+        let capacity = self.storage.capacity();
         // What a burst has needed is given back.
-        if self.storage.len() < needed || self.storage.len() > (4 * needed).max(4 * FILL_BYTES) {
-            self.storage = vec![0; needed.next_power_of_two()];
+        if capacity < needed || capacity > (4 * needed).max(4 * FILL_BYTES) {
+            self.storage = Vec::with_capacity(needed.next_power_of_two());
             self.start = self.storage.as_ptr().align_offset(ALIGNMENT);
         }
-        assert!(self.start + length <= self.storage.len());
+        self.storage.resize(self.start, 0);
+        assert!(self.start + length <= self.storage.capacity());
+    }
+
+    fn truncate(&mut self, length: usize) {
+        self.storage.truncate(self.start.saturating_add(length));
     }
 
     /// Replaces the contents with the concatenated `chunks`.
     pub fn fill<'a>(&mut self, chunks: impl Iterator<Item = &'a [u8]> + Clone) {
-        let length = chunks.clone().map(<[u8]>::len).sum();
-        self.reserve(length);
-        let mut offset = self.start;
-        for chunk in chunks {
-            self.storage[offset..offset + chunk.len()].copy_from_slice(chunk);
-            offset += chunk.len();
-        }
-        self.length = length;
+        self.clear_for(chunks.clone().map(<[u8]>::len).sum());
+        chunks.for_each(|chunk| self.storage.extend_from_slice(chunk));
     }
 
     pub fn as_slice(&self) -> &[u8] {
-        &self.storage[self.start..self.start + self.length]
+        &self.storage[self.start..]
     }
 }
 
