@@ -209,6 +209,10 @@ impl Trust {
         }
     }
 
+    pub fn leaderless_ticks(&self) -> u64 {
+        self.ticks - self.led_at_tick
+    }
+
     /// Whether a review could change anything.
     pub fn needs_review(&self, is_serving: bool) -> bool {
         self.is_enabled && (self.has_news || (is_serving && self.first_revision.is_none()))

@@ -50,8 +50,11 @@ struct Shared {
     /// Whether calls are counted. Ports for members and metrics have an account of their own, which nobody reads.
     is_used: AtomicBool,
     process: OnceLock<ProcessLimit>,
-    /// What was received or queued since the process was last measured, and at how much it is measured again.
-    unmeasured_bytes: AtomicU64,
+    /// The growth of the buffers, and that of the node, since the process was last measured for it. The sums are
+    /// separate, because the thread that measures can free only its own empty pages.
+    unmeasured_buffer_bytes: AtomicU64,
+    unmeasured_node_bytes: AtomicU64,
+    /// The growth at which the process is measured again.
     measuring_bytes: AtomicU64,
     refused_count: AtomicU64,
     closed_count: AtomicU64,
@@ -92,6 +95,12 @@ impl ConnectionMemory {
         let measuring_bytes = share.overdraft_bytes.max(MODEST_BYTES) / MEASUREMENTS_PER_OVERDRAFT;
         self.0.measuring_bytes.store(measuring_bytes, Relaxed);
         self.with(|account| account.set_share(share));
+    }
+
+    /// See `Account::set_write_room`.
+    #[doc(hidden)]
+    pub fn set_write_room(&self, bytes: Option<u64>) {
+        self.with(|account| account.set_write_room(bytes));
     }
 
     /// See `Account::tick`.
@@ -154,6 +163,13 @@ impl ConnectionMemory {
     #[doc(hidden)]
     pub fn make_room(&self, wanted_bytes: u64) {
         self.with(|account| account.make_room(wanted_bytes));
+    }
+
+    /// The node has grown. The writes that it has applied no longer count for their clients, but the allocator can
+    /// return their pages only when the requests beside them have ended too.
+    #[doc(hidden)]
+    pub fn on_node_growth(&self, bytes: u64) {
+        self.watch_process(&self.0.unmeasured_node_bytes, bytes, None);
     }
 
     /// Finds the users of connections with new credentials.
@@ -265,9 +281,14 @@ impl ConnectionMemory {
         ids.iter().filter_map(|id| open.all.get(id).cloned()).collect()
     }
 
-    /// Measures the process whenever buffers may have grown by much, and reports if it is at its limit.
+    /// The buffers of a connection may have grown.
     fn on_growth(&self, id: ConnectionId, bytes: u64) {
-        let Shared { process, unmeasured_bytes, measuring_bytes, .. } = &*self.0;
+        self.watch_process(&self.0.unmeasured_buffer_bytes, bytes, Some(id));
+    }
+
+    /// Adds growth to a sum. Whenever that is large, measures the process, and reports if it is at its limit.
+    fn watch_process(&self, unmeasured_bytes: &AtomicU64, bytes: u64, growing: Option<ConnectionId>) {
+        let Shared { process, measuring_bytes, .. } = &*self.0;
         let Some(process) = process.get() else { return };
         let step_bytes = measuring_bytes.load(Relaxed);
         if unmeasured_bytes.fetch_add(bytes, Relaxed) + bytes < step_bytes {
@@ -284,7 +305,7 @@ impl ConnectionMemory {
         if is_overrun {
             unmeasured_bytes.store(step_bytes, Relaxed);
         }
-        self.with(|account| account.on_process_full(is_overrun.then_some(id)));
+        self.with(|account| account.on_process_full(growing.filter(|_| is_overrun)));
     }
 }
 

@@ -100,7 +100,10 @@ async fn call_core_holding(
     let refusal = refusal::for_request(&request);
     let call = async {
         let turn = match extensions.get::<Connection>().filter(|connection| connection.is_counted()) {
-            Some(connection) => Some((connection.take_turn(&request).await?, std::time::Instant::now())),
+            Some(connection) => {
+                let turn = options.await_turn(core_handle, connection.take_turn(&request)).await?;
+                Some((turn, std::time::Instant::now()))
+            }
             None => None,
         };
         let received =

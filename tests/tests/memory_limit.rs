@@ -176,24 +176,34 @@ async fn fill_with_roles_and_leases(client: &Client) {
     }
 }
 
-/// Leaks watchers and streams until each is refused.
-async fn leak_watchers_and_streams(member: &Server) -> Vec<WatchStream> {
-    let create = |n: u64| pb::WatchCreateRequest { key: format!("{n:010000}").into(), ..Default::default() };
-    let mut client = Client::new(&member.endpoint());
-    let mut watchers = WatchStream::open(&mut client, create(0)).await.expect("it is the first");
-    for n in 1.. {
-        assert!(n < CALLS_MAX, "no watcher was refused");
-        let response = watchers.next().await;
+fn large_watcher(number: u64) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest { key: format!("{number:010000}").into(), ..Default::default() }
+}
+
+/// Adds watchers to a stream until one is refused. All earlier responses must have been read.
+async fn leak_watchers(stream: &mut WatchStream) {
+    for number in 1..CALLS_MAX {
+        stream.create(large_watcher(number)).await;
+        let response = stream.next().await;
         if response.canceled {
             assert!(response.cancel_reason.contains("no memory for more watchers"), "{response:?}");
-            break;
+            return;
         }
-        watchers.create(create(n)).await;
     }
+    panic!("no watcher was refused");
+}
+
+/// Leaks watchers and streams until each is refused. The first stream has the watchers.
+async fn leak_watchers_and_streams(member: &Server) -> Vec<WatchStream> {
+    let mut client = Client::new(&member.endpoint());
+    let mut watchers = WatchStream::open(&mut client, large_watcher(0)).await.expect("it is the first");
+    assert!(!watchers.next().await.canceled);
+    leak_watchers(&mut watchers).await;
+
     let mut streams = vec![watchers];
     let refusal = loop {
         assert!(streams.len() < CALLS_MAX as usize, "no stream was refused");
-        match WatchStream::open(&mut client, create(0)).await {
+        match WatchStream::open(&mut client, large_watcher(0)).await {
             Ok(stream) => streams.push(stream),
             Err(refusal) => break refusal,
         }

@@ -262,6 +262,47 @@ fn writes_without_a_quorum_do_not_stop_the_next_ones() {
 }
 
 #[test]
+fn writes_wait_before_they_fill_the_room_in_the_node() {
+    let mut account = limited();
+    account.set_write_room(Some(4 * MIB));
+    let [flooding, modest] = [(); 2].map(|()| account.connect());
+    let large = account.put_of(500_000);
+    let mut unanswered = Vec::new();
+    for _ in 0..20 {
+        unanswered.extend(account.take(flooding, large, 100));
+        account.pass(50 * MILLISECOND_NS);
+    }
+    assert_eq!(unanswered.len(), 3);
+    let _small = account.take_one(modest, account.put_of(100));
+
+    account.queue(flooding, large, "after a response");
+    account.release(unanswered.pop().expect("there are three"));
+    assert!(matches!(account.take_decisions()[..], [Decision::Admit("after a response", _)]));
+
+    account.queue(flooding, large, "without a leader");
+    account.set_write_room(None);
+    (0..2).for_each(|_| account.pass(50 * MILLISECOND_NS));
+    assert!(matches!(account.take_decisions()[..], [Decision::Admit("without a leader", _)]));
+}
+
+#[test]
+fn many_modest_writers_take_turns_when_their_room_is_full() {
+    let mut account = limited();
+    account.set_write_room(Some(MIB));
+    let put = account.put_of(15 * KIB as usize);
+    let writers: Vec<ConnectionId> = (0..100).map(|_| account.connect()).collect();
+    let running: Vec<Grant> = writers.iter().map_while(|id| account.take(*id, put, 1).pop()).collect();
+    assert_eq!(running.len(), 33);
+    writers[running.len()..].iter().for_each(|id| account.queue(*id, put, "waits"));
+
+    let mut running = running.into_iter();
+    running.by_ref().take(5).for_each(|grant| account.release(grant));
+    assert_eq!(account.ask(writers[0], put), Answer::Wait, "it has had its turn");
+    running.for_each(|grant| account.release(grant));
+    assert_eq!(account.take_decisions().len(), 16);
+}
+
+#[test]
 fn calls_of_a_client_that_reads_slowly_wait_and_are_then_refused() {
     let mut account = limited();
     let id = account.connect();

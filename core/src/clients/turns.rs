@@ -5,6 +5,9 @@
 //! keep a slow disk or a distant member busy, so a flood delays a modest write by about that write's own time. A write
 //! leaves the window with its response, or after a round or two, so nothing piles up here while there is no quorum.
 //!
+//! But the node has room for only so many open writes, and beyond that it refuses those of every client. So while a
+//! disk pauses or a leader is elected, writes wait here before they fill that room.
+//!
 //! Each kind of call has a lane of its own. So on a shared connection, small calls pass large ones.
 
 use std::collections::VecDeque;
@@ -29,6 +32,10 @@ const MILLISECOND_NS: u64 = 1_000_000;
 /// The window does not grow further for writes that take longer. They leave it with their round.
 const LONGEST_WRITE_NS: u64 = 64 * MILLISECOND_NS;
 
+/// The node's room for open writes has a part for small writes, one for large writes, and one for the modest writers
+/// that pass the window. The fourth is for the last large write, which may exceed its part.
+const WRITE_ROOM_PARTS: u64 = 4;
+
 const LANES: [Lane; 4] = [Lane::Get, Lane::List, Lane::SmallWrite, Lane::LargeWrite];
 
 /// The calls of a connection that keep their order while they wait.
@@ -48,17 +55,22 @@ pub(super) struct Turns {
     running_count: u64,
     /// How long a write takes that waits for no other. `None`: none has succeeded yet.
     write_ns: Option<u64>,
+    /// See `Account::set_write_room`.
+    write_room_bytes: Option<u64>,
     /// By lane.
     windows: [Window; LANES.len()],
     /// By lane, the connections with waiting calls. The first one has the next turn.
     rings: [VecDeque<ConnectionId>; LANES.len()],
 }
 
-/// The bytes of the open writes that have begun in this round and in the one before.
+/// The bytes of the open writes of a lane.
 #[derive(Debug, Default)]
 struct Window {
+    /// Those that have begun in this round, and those of the round before.
     new_bytes: u64,
     old_bytes: u64,
+    /// All of them, however old.
+    open_bytes: u64,
 }
 
 /// The calls of one connection, by lane.
@@ -107,9 +119,15 @@ impl Turns {
         self.windows.iter().all(|window| window.bytes() == 0)
     }
 
+    fn room_part_bytes(&self) -> u64 {
+        self.write_room_bytes.unwrap_or(u64::MAX) / WRITE_ROOM_PARTS
+    }
+
     pub fn begin<W>(&mut self, queues: &mut Queues<W>, lane: Lane, bytes: u64) {
         self.running_count += 1;
-        self.windows[lane as usize].new_bytes += bytes;
+        let window = &mut self.windows[lane as usize];
+        window.new_bytes += bytes;
+        window.open_bytes += bytes;
 
         let queue = &mut queues.0[lane as usize];
         queue.running_count += 1;
@@ -143,6 +161,11 @@ impl<W> Account<W> {
         Need { kind: Kind::Turn(lane), bytes }
     }
 
+    /// Passes on `Node::write_room_bytes`.
+    pub fn set_write_room(&mut self, bytes: Option<u64>) {
+        self.turns.write_room_bytes = bytes;
+    }
+
     /// Queues a call that has got `Answer::Wait`. It gets a `Decision`, unless its connection is closed before.
     pub fn wait(&mut self, id: ConnectionId, need: Need, waiter: W) {
         let Kind::Turn(lane) = need.kind else { unreachable!("only turns wait") };
@@ -159,7 +182,8 @@ impl<W> Account<W> {
         let queue = &record.queues.0[lane as usize];
         let is_modest_writer =
             lane == Lane::SmallWrite && queue.running_bytes + bytes <= self.scale.small_bytes;
-        let has_window = is_modest_writer || self.is_window_open(lane);
+        let has_window =
+            self.is_window_open(lane) || (is_modest_writer && self.has_room_for_modest_writers());
 
         // A client that does not read gets no further responses while the memory is short.
         let unsent_bytes = record.holding.unsent_bytes;
@@ -168,8 +192,19 @@ impl<W> Account<W> {
     }
 
     fn is_window_open(&self, lane: Lane) -> bool {
+        let window = &self.turns.windows[lane as usize];
         let write_ns = self.turns.write_ns.unwrap_or(0).clamp(MILLISECOND_NS, LONGEST_WRITE_NS);
-        self.turns.windows[lane as usize].bytes() < self.scale.window_bytes * write_ns / MILLISECOND_NS
+        let window_bytes_max = self.scale.window_bytes * write_ns / MILLISECOND_NS;
+
+        window.bytes() < window_bytes_max && window.open_bytes <= self.turns.room_part_bytes()
+    }
+
+    /// Whether a modest writer may pass the window. That needs room for all the connections that wait, or those that
+    /// come later could keep them waiting for ever.
+    fn has_room_for_modest_writers(&self) -> bool {
+        let lane = Lane::SmallWrite as usize;
+        let waiting_bytes = self.turns.rings[lane].len() as u64 * self.scale.small_bytes;
+        self.turns.windows[lane].open_bytes + waiting_bytes <= 2 * self.turns.room_part_bytes()
     }
 
     /// Like `release`, for a call that has succeeded after this time in the node.
@@ -194,6 +229,7 @@ impl<W> Account<W> {
     pub(super) fn end_turn(&mut self, id: ConnectionId, lane: Lane, bytes: u64, round: u64) {
         self.turns.running_count -= 1;
         let window = &mut self.turns.windows[lane as usize];
+        window.open_bytes -= bytes;
         match self.turns.round - round {
             0 => window.new_bytes -= bytes,
             1 => window.old_bytes -= bytes,

@@ -19,6 +19,9 @@ use crate::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use crate::state::{ALARM_BYTES, METADATA_COPIES, State};
 use crate::status::Status;
 
+/// Writes keep to their room for so many election timeouts without a leader, so that the next one can take them all.
+const EXPECTED_ELECTIONS: u64 = 3;
+
 /// The memory limit, and what the node cannot count by itself.
 #[derive(Default)]
 pub(super) struct Memory {
@@ -85,6 +88,17 @@ impl Node {
     #[doc(hidden)]
     pub fn request_timeout_ns(&self) -> u64 {
         self.config.request_timeout_ns()
+    }
+
+    /// The open writes that each member may have before the leader refuses any. `None`: writes cannot be committed, so
+    /// they should not wait for each other, but get their errors in time.
+    #[doc(hidden)]
+    pub fn write_room_bytes(&self) -> Option<u64> {
+        let voter_count = self.consensus.conf().voters.len().max(1) as u64;
+        let expects_leader =
+            self.trust.leaderless_ticks() < EXPECTED_ELECTIONS * u64::from(self.config.election_ticks);
+        let can_commit = expects_leader && !self.consensus.has_given_up_on_disk();
+        can_commit.then_some(self.config.limits.proposals_bytes_max / voter_count)
     }
 
     /// The reads that wait for their turn or for memory.

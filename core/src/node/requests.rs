@@ -377,5 +377,5 @@ fn must_wait_for_disk(admitted: &Admitted, consensus: &Consensus) -> bool {
             | Admitted::Login { .. }
             | Admitted::HashPassword { .. }
     );
-    needs_log && consensus.is_stalled() && !consensus.is_sole_voter()
+    needs_log && consensus.has_given_up_on_disk()
 }

@@ -29,4 +29,9 @@ impl Consensus {
     pub(super) fn exceeds_stalled_disk(&self, message: &Message) -> bool {
         !message.get_entries().is_empty() && self.is_stalled()
     }
+
+    /// Whether the disk is stalled, and another voter could serve the clients.
+    pub fn has_given_up_on_disk(&self) -> bool {
+        self.is_stalled() && !self.is_sole_voter()
+    }
 }

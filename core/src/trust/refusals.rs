@@ -122,8 +122,7 @@ impl Trust {
 
     /// Members that return after a forced start must not form a second cluster beside one that is in use.
     fn forced_cluster(&self, own: Own<'_>) -> Option<MemberId> {
-        let leaderless_ticks = self.ticks - self.led_at_tick;
-        let is_leaderless = leaderless_ticks >= LEADERLESS_ELECTIONS * self.settings.election_ticks;
+        let is_leaderless = self.leaderless_ticks() >= LEADERLESS_ELECTIONS * self.settings.election_ticks;
         let is_starting = !own.is_serving && !self.peers.values().any(|peer| peer.latest.has_leader);
         if !is_leaderless && !is_starting {
             return None;

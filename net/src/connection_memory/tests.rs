@@ -34,6 +34,17 @@ fn process_at_its_limit_fails_the_reads_of_a_flood() {
 }
 
 #[test]
+fn process_that_the_node_fills_closes_a_large_client_that_only_waits() {
+    let memory = limited();
+    let [waiting, polite] = [(); 2].map(|()| memory.open(Origin::Unix, false));
+    let _calls: Vec<_> = (0..200).map(|_| waiting.connection.admit("/etcdserverpb.KV/Put")).collect();
+    memory.limit_process(100, |bytes_max| 101 > bytes_max);
+
+    memory.on_node_growth(MIB);
+    assert!(waiting.connection.is_closed() && !polite.connection.is_closed());
+}
+
+#[test]
 fn turn_passes_any_number_of_callers_that_have_left() {
     let memory = limited();
     let socket = memory.open(Origin::Unix, false);

@@ -86,6 +86,21 @@ impl CallOptions {
         }
     }
 
+    /// Waits for the turn of a call. Errors: it requires a leader, and none is known for an election timeout meanwhile.
+    pub async fn await_turn<T>(
+        self,
+        core_handle: &CoreHandle,
+        turn: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        // Most calls have their turn at once, and then need no box.
+        let leaderless = async { Box::pin(wait_without_leader(core_handle, 1)).await };
+        tokio::select! {
+            biased;
+            turn = turn => turn,
+            () = leaderless, if self.needs_leader => Err(refusal(status::Status::NoLeader)),
+        }
+    }
+
     /// Returns a stream that also ends at the deadline, or when it requires a leader and there is none.
     pub fn limit<S>(self, core_handle: &CoreHandle, stream: S) -> LimitedStream<S> {
         let end: Option<End> = (self != CallOptions::default()).then(|| {
@@ -122,15 +137,16 @@ impl CallOptions {
         tokio::select! {
             biased;
             () = self.deadline_reached() => refusal(status::Status::ContextDeadlineExceeded),
-            () = wait_without_leader(core_handle), if self.needs_leader => refusal(status::Status::NoLeader),
+            () = wait_without_leader(core_handle, LEADERLESS_ELECTIONS_MAX), if self.needs_leader => {
+                refusal(status::Status::NoLeader)
+            }
         }
     }
 }
 
-/// Waits until the node has known no leader for `LEADERLESS_ELECTIONS_MAX` election timeouts in a row.
-async fn wait_without_leader(core_handle: &CoreHandle) {
-    let leaderless_max =
-        Duration::from_millis(core_handle.identity().election_timeout_ms) * LEADERLESS_ELECTIONS_MAX;
+/// Waits until the node has known no leader for so many election timeouts in a row.
+async fn wait_without_leader(core_handle: &CoreHandle, election_count: u32) {
+    let leaderless_max = Duration::from_millis(core_handle.identity().election_timeout_ms) * election_count;
     loop {
         core_handle.wait_for(|state| !state.leader_known).await;
         if timeout(leaderless_max, core_handle.wait_for(|state| state.leader_known)).await.is_err() {

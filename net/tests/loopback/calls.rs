@@ -1,6 +1,8 @@
 //! Tests of unary calls: headers, refusals, limits, and unsupported methods.
 
 use holdfast_core::status;
+use holdfast_net::connection_memory::ConnectionMemory;
+use holdfast_net::listen::{ConnectionLimit, Options};
 use holdfast_net::proto::{etcdserverpb as pb, healthpb};
 use holdfast_net::service::KvService;
 use pb::kv_server::Kv as _;
@@ -79,6 +81,29 @@ async fn missing_leader_fails_only_calls_that_require_one() {
     let mut request = Request::new(get("a"));
     request.metadata_mut().insert("hasleader", "true".parse().expect("the value is ASCII"));
     let status = kv.range(request).await.expect_err("the request is refused");
+    assert_refused(&status, status::Status::NoLeader);
+}
+
+#[tokio::test]
+async fn lost_leader_ends_the_wait_for_a_turn_if_the_call_requires_one() {
+    let memory = ConnectionMemory::default();
+    memory.limit(1 << 30, 1 << 30);
+    let connection_limit = ConnectionLimit::default().with_memory(&memory);
+    let mut port = Port::open_with(Options { connection_limit, ..Options::default() }).await;
+    let [mut first, mut second] = [port.kv().await, port.kv().await];
+    tokio::spawn(async move { first.put(put("hang", vec![0; 500_000])).await });
+    assert!(matches!(port.events.recv().await, Some(NodeEvent::Pending(_))));
+
+    let mut request = Request::new(put("k", vec![0; 50_000]));
+    request.metadata_mut().insert("hasleader", "true".parse().expect("the value is ASCII"));
+    let waiting = tokio::spawn(async move { second.put(request).await });
+    while memory.clients().iter().all(|client| client.account.waiting_count == 0) {
+        assert!(!waiting.is_finished(), "the first put fills the window");
+        tokio::task::yield_now().await;
+    }
+
+    port.core_handle.set_leader_known(false);
+    let status = waiting.await.expect("it does not panic").expect_err("it gets no turn");
     assert_refused(&status, status::Status::NoLeader);
 }
 

@@ -96,3 +96,41 @@ pub fn write_on_few_connections(cluster: &mut Cluster, site: Site) -> Outcome {
     cluster.expect_to_pass(modest, &flood)?;
     cluster.expect_served(&flood)
 }
+
+/// All disks pause, but not for long enough to cause an election. Meanwhile more writes arrive than the log can take,
+/// at one member or at each, on one connection or on many. They wait, and leave room for the puts of a modest client.
+pub fn write_while_disks_pause(cluster: &mut Cluster, site: Site) -> Outcome {
+    const PAUSE_NS: u64 = 700 * MS;
+
+    let is_everywhere = cluster.rng.chance(0.5);
+    let members = if is_everywhere { cluster.running().collect() } else { vec![site.m] };
+    let large_len = if is_everywhere { 4 << 10 } else { 10 << 10 };
+    let (connection_count, put_count, value_len) = *cluster.rng.pick(&[(1, 10, large_len), (80, 80, 1000)]);
+
+    let flush_times: Vec<u64> = cluster.members.iter().map(|member| member.flush_ns).collect();
+    cluster.members.iter_mut().for_each(|member| member.flush_ns = 1000 * PAUSE_NS);
+
+    let mut flood = Vec::new();
+    for m in members {
+        for number in 0..put_count {
+            let put = cluster.calls.put("flood/key", value_len);
+            let client = FIRST_GREEDY_CLIENT + number % connection_count;
+            flood.push(cluster.send_as(client, m, Request::Put(put)));
+        }
+    }
+    cluster.pass(PAUSE_NS)?;
+
+    let modest = [20, 3000].map(|value_len| {
+        let put = cluster.calls.put("flood/modest", value_len);
+        cluster.send_as(MODEST_CLIENT, site.m, Request::Put(put))
+    });
+    cluster.pass(MS)?;
+    for (member, flush_ns) in cluster.members.iter_mut().zip(flush_times) {
+        member.flush_ns = flush_ns;
+    }
+
+    for number in modest {
+        cluster.expect_reply(number, Ok(()), REQUEST_NS, "its client is modest")?;
+    }
+    cluster.expect_served(&flood)
+}

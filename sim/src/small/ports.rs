@@ -104,6 +104,7 @@ impl Cluster {
         let account = &mut ports.account;
         account.set_in_node(&in_node);
         account.set_share(node.memory().client_share(limit_bytes, 0));
+        account.set_write_room(node.write_room_bytes());
         match wanted_bytes {
             Some(bytes) => account.make_room(bytes),
             None => account.tick(Instant(self.now_ns), REQUEST_NS),

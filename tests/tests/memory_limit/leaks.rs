@@ -11,7 +11,8 @@ use holdfast_tests::watch_stream::WatchStream;
 use tonic::Code;
 
 use super::{
-    assert_survives, fill_with_leases, leak_watchers_and_streams, put_ballast, put_small_keys, until_refused,
+    assert_survives, fill_with_leases, leak_watchers, leak_watchers_and_streams, put_ballast, put_small_keys,
+    until_refused,
 };
 
 fn ctl(server: &Server, line: &str) -> String {
@@ -36,7 +37,7 @@ async fn others_watch_write_and_list_beside_leaked_watchers() {
         for number in 0..120 {
             put_small_keys(polite.clone(), number, 0).await.expect("there is room");
         }
-        let _leaked = leak_watchers_and_streams(server).await;
+        let mut leaked = leak_watchers_and_streams(server).await;
         assert!(largest_connection(server)["watchers"].as_u64() > Some(1000));
         assert_has(&ctl(server, "cluster"), "of its memory for clients");
 
@@ -44,6 +45,8 @@ async fn others_watch_write_and_list_beside_leaked_watchers() {
         let mut watch = WatchStream::open(&mut polite, create).await.expect("it holds little");
         assert!(!watch.next().await.canceled);
 
+        // The allocator may have returned pages since, which would leave room for the list.
+        leak_watchers(&mut leaked[0]).await;
         let all = pb::RangeRequest { key: "leak/".into(), range_end: "leak0".into(), ..Default::default() };
         polite.kv.range(all).await.expect("the largest client gives way");
         until_logged(server, &["disconnecting the client that holds most"]).await;
@@ -80,6 +83,16 @@ async fn member_survives_a_burst_of_small_reads_and_writes() {
         let writes =
             join_all(burst().map(async |mut client| client.put("k", value.clone()).await.is_ok())).await;
         assert!(reads.contains(&true) && writes.contains(&true));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn member_survives_a_put_on_each_of_many_new_connections() {
+    assert_survives(async |server| {
+        let value = bytes::Bytes::from(vec![b'v'; 15_000]);
+        let put = async |_| Client::new(&server.endpoint()).put("k", value.clone()).await.is_ok();
+        assert!(join_all((0..800).map(put)).await.contains(&true));
     })
     .await;
 }

@@ -51,8 +51,9 @@ pub(super) struct MemoryKeeper {
     due: Instant,
     /// The resident memory beyond the account at recent updates, oldest first.
     excesses: VecDeque<(Instant, u64)>,
-    /// The memory that the node had taken or moved at the last update.
+    /// The memory that the node had taken or moved at the last update, and after the last turn.
     turnover_bytes: u64,
+    last_turnover_bytes: u64,
     census: Census,
     is_short: bool,
     /// When a client was last disconnected for its memory.
@@ -102,6 +103,7 @@ impl MemoryKeeper {
             due: Instant(0),
             excesses: VecDeque::new(),
             turnover_bytes: 0,
+            last_turnover_bytes: 0,
             census: Census::default(),
             is_short: false,
             disconnected_at: None,
@@ -140,8 +142,14 @@ impl MemoryKeeper {
             node.pass(FurtherInput::CheckpointRead(result.map_err(|error| error.to_string())));
         }
 
-        // A burst must not outrun the updates.
         let turnover_bytes = node.memory_turnover_bytes();
+        let grown_bytes = turnover_bytes.saturating_sub(self.last_turnover_bytes);
+        self.last_turnover_bytes = turnover_bytes;
+        if grown_bytes > 0 {
+            self.core_handle.connection_memory().on_node_growth(grown_bytes);
+        }
+
+        // A burst must not outrun the updates.
         let burst_bytes = Shares::of(self.settings.limit_bytes().unwrap_or(u64::MAX)).overdraft_bytes() / 2;
         let is_burst = turnover_bytes.abs_diff(self.turnover_bytes) >= burst_bytes;
         #[cfg(not(madsim))]
@@ -154,7 +162,9 @@ impl MemoryKeeper {
         }
         if now >= self.due {
             self.due = now.plus_ns(INTERVAL_NS);
-            self.core_handle.connection_memory().tick(now, node.request_timeout_ns());
+            let connections = self.core_handle.connection_memory();
+            connections.set_write_room(node.write_room_bytes());
+            connections.tick(now, node.request_timeout_ns());
         }
         self.restraints.serve_operators(now, node, &self.core_handle);
     }
