@@ -25,6 +25,7 @@ pub mod report;
 pub mod restart;
 pub mod secure;
 pub mod small;
+pub mod threads;
 
 /// Time for a server to return freed memory before it is measured.
 pub const SETTLE: Duration = Duration::from_secs(5);

@@ -14,6 +14,8 @@ pub enum Bench {
     Lone,
     /// Puts in the core alone, which limits a member on a machine with many processors.
     Core,
+    /// The CPU time of each kind of thread under 1,000 clients, which shows what limits a member on this machine.
+    Threads,
     /// Linearizable gets of single keys by 64 clients on 10 connections.
     Get,
     /// The same on one connection.
@@ -119,6 +121,7 @@ impl Bench {
                     | Bench::Returning
                     | Bench::Sockets
                     | Bench::Loaded
+                    | Bench::Threads
             )
     }
 
@@ -126,9 +129,10 @@ impl Bench {
     pub fn measures(self, program: &Program) -> bool {
         match program {
             Program::Holdfast(_) => true,
-            Program::Etcd(_) => {
-                !matches!(self, Bench::Core | Bench::Records | Bench::Uploader | Bench::Restores)
-            }
+            Program::Etcd(_) => !matches!(
+                self,
+                Bench::Core | Bench::Threads | Bench::Records | Bench::Uploader | Bench::Restores
+            ),
             Program::Empty(_) => {
                 use Bench::{Clients, Connection, Get, Kubernetes, Others, Put, Range};
                 matches!(self, Put | Clients | Get | Connection | Others | Range | Kubernetes)

@@ -14,7 +14,7 @@ use holdfast_bench::benches::list::Bench;
 use holdfast_bench::benches::report::{EARLIER, Results};
 use holdfast_bench::benches::{
     FINISH_WITHIN, Figures, SETTLE, backup, compact_now, core_alone, distance, events, footprint, greedy,
-    joining, kubernetes, large, leases, neighbours, nodes, outage, records, restart, secure, small,
+    joining, kubernetes, large, leases, neighbours, nodes, outage, records, restart, secure, small, threads,
 };
 use holdfast_bench::load::{self, Measured, Probe, RANGE_LIMIT, Watchers};
 use holdfast_net::proto::authpb::Permission;
@@ -122,6 +122,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         | Bench::Churn
         | Bench::Steady
         | Bench::Core
+        | Bench::Threads
         | Bench::Leases
         | Bench::Records
         | Bench::Uploader
@@ -145,6 +146,7 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
     let length = Duration::from_secs(cli.seconds);
     match bench {
         Bench::Core => core_alone::puts(cli.keys),
+        Bench::Threads => threads::costs(program, parent, length, &[QUOTA]).await,
         Bench::Three => three(program, cli, parent).await,
         Bench::Killed => outage::killed(program, parent).await,
         Bench::Loaded => outage::killed_under_load(program, parent, cli.keys).await,
@@ -504,8 +506,15 @@ fn current_commit() -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn main() {
+fn main() {
+    // The clients may use half of a large machine.
+    let processor_count = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.worker_threads((processor_count / 2).max(2)).enable_all();
+    runtime.build().expect("threads can be started").block_on(run_all());
+}
+
+async fn run_all() {
     let mut cli = Cli::parse();
     assert!(cli.runs > 0 && cli.keys > 0, "nothing to measure");
     let mut programs = vec![cli.server.clone().map_or_else(Program::holdfast, Program::Holdfast)];
