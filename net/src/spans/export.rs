@@ -169,7 +169,7 @@ impl Exporter {
         let PartialSuccess { rejected_spans, error_message } = partial_success;
         let rejected_count = usize::try_from(*rejected_spans).unwrap_or(0).min(span_count);
         if rejected_count > 0 {
-            let reason = format!("the collector has rejected them: {}", short_text(error_message.as_bytes()));
+            let reason = format!("the collector has rejected them: {}", short_text(error_message));
             self.queue.count_lost(rejected_count, reason.into());
         } else if !error_message.is_empty() {
             self.log.warned(error_message);

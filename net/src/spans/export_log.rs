@@ -39,9 +39,9 @@ impl ExportLog {
         }
     }
 
-    pub fn warned(&mut self, warning: &str) {
+    pub fn warned(&mut self, warning: &[u8]) {
         if take_turn(&mut self.last_warning_at) {
-            let warning = short_text(warning.as_bytes());
+            let warning = short_text(warning);
             warn!(address = self.address, warning, "the collector of traces has sent a warning");
         }
     }

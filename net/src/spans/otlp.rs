@@ -32,8 +32,9 @@ pub struct ExportResponse {
 pub struct PartialSuccess {
     #[prost(int64, tag = 1)]
     pub rejected_spans: i64,
-    #[prost(string, tag = 2)]
-    pub error_message: String,
+    /// It is read as bytes, so that a text which is not UTF-8 does not hide the count.
+    #[prost(bytes, tag = 2)]
+    pub error_message: Vec<u8>,
 }
 
 #[derive(Message)]

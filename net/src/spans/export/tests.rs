@@ -116,8 +116,8 @@ async fn batch_is_sent_again_after_a_reset_and_after_the_pause_that_the_collecto
 
 #[tokio::test]
 async fn batch_is_not_sent_again_after_a_refusal_or_a_partial_success() {
-    // It claims nine spans of a batch that has one.
-    const NINE_REJECTED: &[u8] = b"\x0a\x07\x08\x09\x12\x03old";
+    // It claims nine spans of a batch that has one, and its reason is not UTF-8.
+    const NINE_REJECTED: &[u8] = b"\x0a\x08\x08\x09\x12\x04old\xff";
 
     let mut site = Site::start().await;
     let answers = [Err(Status::invalid_argument("")), Ok(NINE_REJECTED), Ok(b"no message"), Ok(b"")];
@@ -127,7 +127,7 @@ async fn batch_is_not_sent_again_after_a_refusal_or_a_partial_success() {
     }
 
     let losses = site.queue.losses().borrow().clone();
-    assert_eq!((losses.count, &*losses.last_reason), (2, "the collector has rejected them: old"));
+    assert_eq!((losses.count, &*losses.last_reason), (2, "the collector has rejected them: old\u{fffd}"));
     site.stop().await;
 }
 
