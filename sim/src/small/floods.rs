@@ -4,7 +4,7 @@
 use holdfast_core::{Request, Response};
 
 use super::calls::{get, list};
-use super::cluster::{Cluster, REQUEST_NS};
+use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::memory::{PAGE_COUNT, Site, page};
 use super::{Outcome, require};
 use crate::plan::MS;
@@ -40,6 +40,35 @@ impl Cluster {
         let expect =
             |number: &usize| self.expect_reply(*number, Ok(()), 2 * REQUEST_NS, "a flood only waits");
         flood.iter().map(expect).try_for_each(|reply: Outcome<Option<Response>>| reply.map(drop))
+    }
+
+    /// Sends more puts than a leader's log can take at once: large ones on one connection, or small ones on many.
+    fn overfill_log(&mut self, members: &[usize]) -> Vec<usize> {
+        let large_len = if members.len() > 1 { 4 << 10 } else { 10 << 10 };
+        let (connection_count, put_count, value_len) = *self.rng.pick(&[(1, 10, large_len), (80, 80, 1000)]);
+
+        let mut flood = Vec::new();
+        for m in members {
+            for number in 0..put_count {
+                let put = self.calls.put("flood/key", value_len);
+                let client = FIRST_GREEDY_CLIENT + number % connection_count;
+                flood.push(self.send_as(client, *m, Request::Put(put)));
+            }
+        }
+        flood
+    }
+
+    /// Sends a small and a large put.
+    fn send_modest_puts(&mut self, m: usize) -> [usize; 2] {
+        [20, 3000].map(|value_len| {
+            let put = self.calls.put("flood/modest", value_len);
+            self.send_as(MODEST_CLIENT, m, Request::Put(put))
+        })
+    }
+
+    fn expect_modest_served(&mut self, modest: &[usize]) -> Outcome {
+        let expect = |number: &usize| self.expect_reply(*number, Ok(()), REQUEST_NS, "its client is modest");
+        modest.iter().map(expect).try_for_each(|reply: Outcome<Option<Response>>| reply.map(drop))
     }
 }
 
@@ -98,39 +127,47 @@ pub fn write_on_few_connections(cluster: &mut Cluster, site: Site) -> Outcome {
 }
 
 /// All disks pause, but not for long enough to cause an election. Meanwhile more writes arrive than the log can take,
-/// at one member or at each, on one connection or on many. They wait, and leave room for the puts of a modest client.
+/// at one member or at each. They wait, and leave room for the puts of a modest client.
 pub fn write_while_disks_pause(cluster: &mut Cluster, site: Site) -> Outcome {
     const PAUSE_NS: u64 = 700 * MS;
-
-    let is_everywhere = cluster.rng.chance(0.5);
-    let members = if is_everywhere { cluster.running().collect() } else { vec![site.m] };
-    let large_len = if is_everywhere { 4 << 10 } else { 10 << 10 };
-    let (connection_count, put_count, value_len) = *cluster.rng.pick(&[(1, 10, large_len), (80, 80, 1000)]);
 
     let flush_times: Vec<u64> = cluster.members.iter().map(|member| member.flush_ns).collect();
     cluster.members.iter_mut().for_each(|member| member.flush_ns = 1000 * PAUSE_NS);
 
-    let mut flood = Vec::new();
-    for m in members {
-        for number in 0..put_count {
-            let put = cluster.calls.put("flood/key", value_len);
-            let client = FIRST_GREEDY_CLIENT + number % connection_count;
-            flood.push(cluster.send_as(client, m, Request::Put(put)));
-        }
-    }
+    let is_everywhere = cluster.rng.chance(0.5);
+    let members = if is_everywhere { cluster.running().collect() } else { vec![site.m] };
+    let flood = cluster.overfill_log(&members);
     cluster.pass(PAUSE_NS)?;
 
-    let modest = [20, 3000].map(|value_len| {
-        let put = cluster.calls.put("flood/modest", value_len);
-        cluster.send_as(MODEST_CLIENT, site.m, Request::Put(put))
-    });
+    let modest = cluster.send_modest_puts(site.m);
     cluster.pass(MS)?;
     for (member, flush_ns) in cluster.members.iter_mut().zip(flush_times) {
         member.flush_ns = flush_ns;
     }
 
-    for number in modest {
-        cluster.expect_reply(number, Ok(()), REQUEST_NS, "its client is modest")?;
+    cluster.expect_modest_served(&modest)?;
+    cluster.expect_served(&flood)
+}
+
+/// The other members restart, and meanwhile more writes arrive than the log can take. The next leader refuses none.
+pub fn write_without_a_leader(cluster: &mut Cluster, site: Site) -> Outcome {
+    const DOWN_NS: u64 = 700 * MS;
+
+    // A leader would keep its office for so short a time.
+    if cluster.leader() == Some(site.m) {
+        return Ok(());
     }
+
+    let others: Vec<usize> = cluster.running().filter(|m| *m != site.m).collect();
+    others.iter().for_each(|m| cluster.kill(*m));
+    cluster.pass(HEARTBEAT_NS)?;
+
+    let flood = cluster.overfill_log(&[site.m]);
+    cluster.pass(DOWN_NS)?;
+
+    let modest = cluster.send_modest_puts(site.m);
+    others.iter().try_for_each(|m| cluster.start(*m))?;
+
+    cluster.expect_modest_served(&modest)?;
     cluster.expect_served(&flood)
 }

@@ -137,7 +137,8 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     require!("election", "memory-no-election", election_count == 1, "{election_count} leaders were elected");
     free_everything(cluster, site)?;
     copy_values(cluster)?;
-    floods::write_while_disks_pause(cluster, site)
+    floods::write_while_disks_pause(cluster, site)?;
+    floods::write_without_a_leader(cluster, site)
 }
 
 /// Small requests with `ignore_value` add several times the limit. The member may refuse them, but stays within it.
