@@ -160,7 +160,7 @@ CASES = [
     case("the directory is empty", after_power_failure, wipe),
     case("it is a copy from before a restart", after_power_failure, put_copy_back, copy_stopped),
     case("it is an older copy of the running member", after_power_failure, put_copy_back, copy_running),
-    case("it is a copy that no running member can tell", after_power_failure, put_copy_back, copy),
+    case("it is a copy, and no running member knows more", after_power_failure, put_copy_back, copy),
     case("it is that of another member", after_power_failure, put_copy_back, partial(copy_stopped, member=INTACT)),
     case("it is that of an earlier cluster", after_power_failure, put_copy_back, copy_earlier_cluster),
     case("it is restored from a backup", after_power_failure, restore, save_backup),

@@ -2,7 +2,7 @@
 //!
 //! | module | looks at | when | example |
 //! | --- | --- | --- | --- |
-//! | `process` | the inputs, effects and clock of one process | in each turn | no request times out early |
+//! | `process` | the turns of one process, with its node and plan | in each turn | no request times out early |
 //! | `cluster` | the logs and states of all members | in each step | a term has at most one leader |
 //! | `history` | the requests, the responses and the log | after the run | a read is not stale |
 //!

@@ -1,7 +1,7 @@
 //! Checks of one process against the contract of the boundary, the manual and its settings.
 //!
-//! They follow the inputs, the effects and the gauges of the process, and predict nothing. So they hold under any
-//! fault.
+//! They see each turn of the process, with its node, its plan and the faults around it. They predict nothing, so they
+//! hold under any fault.
 
 mod elections;
 mod etcd_move;

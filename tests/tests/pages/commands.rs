@@ -35,6 +35,7 @@ const ADDRESS_FLAGS: [(&str, &str); 5] = [
 
 // Headings of sections whose examples need a cluster of their own.
 pub(super) const STANDBY: &str = "A standby in another region";
+pub(super) const WITH_A_BACKUP: &str = "With a backup";
 const WHY_LEADER: &str = "Why did we lose the leader?";
 const WHY_LEASE: &str = "Why did this lease expire?";
 
@@ -252,8 +253,20 @@ fn migration_prints_what_it_shows() {
 #[test]
 fn back_to_etcd_prints_what_it_shows() {
     let Some(etcd) = or_skip(real_etcd()) else { return };
-    let page = Page::new("operate/back-to-etcd.md").after("operate/clustering.md", 1);
-    Page { etcd: Some(etcd.path().to_owned()), ..page }.check();
+    let page = Page::sections("operate/back-to-etcd.md", |heading| heading != WITH_A_BACKUP);
+    Page { etcd: Some(etcd.path().to_owned()), ..page.after("operate/clustering.md", 1) }.check();
+}
+
+#[test]
+fn backup_for_an_earlier_etcd_prints_what_it_shows() {
+    Page::sections("operate/back-to-etcd.md", |heading| heading == WITH_A_BACKUP)
+        .after("operate/clustering.md", 1)
+        .check();
+}
+
+#[test]
+fn upgrade_prints_what_it_shows() {
+    Page::new("operate/upgrade.md").after("operate/clustering.md", 1).check();
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use holdfast_report::or_skip;
 use holdfast_tests::etcd::real_etcd;
 
-use super::commands::{Page, STANDBY};
+use super::commands::{Page, STANDBY, WITH_A_BACKUP};
 use super::example::{Example, examples};
 
 const CLUSTERING: &str = "operate/clustering.md";
@@ -149,7 +149,8 @@ fn move_from_etcd_can_be_pasted_twice_with_a_wal_dir() {
 #[test]
 fn way_back_to_etcd_can_be_pasted_twice_with_a_wal_dir() {
     let Some(etcd) = or_skip(real_etcd()) else { return };
-    let mut page = Page::new("operate/back-to-etcd.md").after(CLUSTERING, 1).with_wal_dir();
+    let page = Page::sections("operate/back-to-etcd.md", |heading| heading != WITH_A_BACKUP);
+    let mut page = page.after(CLUSTERING, 1).with_wal_dir();
     page.etcd = Some(etcd.path().to_owned());
     let plan = page.steps("--newest", "etcd --name");
     page.twice("to-etcd", "etcd --name").again(&plan).then("ls -d m1.wal/before-etcd", "").check();

@@ -108,7 +108,7 @@ fn check_step(step: &ScenarioStep) -> Result<(), &'static str> {
         Action::Suspend { .. } => Err("all members share one clock in ring 2, so none can be suspended"),
         Action::Impair { .. } => Err("ring 2 cannot lose or delay the messages of single links"),
         Action::Clock { rate, .. } if *rate >= 2.0 => Err("clocks run less than twice as fast in ring 2"),
-        Action::WallClock { .. } => Err("members have no journal in ring 2, so wall clocks have no effect"),
+        Action::WallClock { .. } => Err("a scenario cannot set a wall clock in ring 2"),
         Action::ChangeRelease { .. } => Err("all members run this release"),
         Action::DisturbFlush { occurrence, .. } if occurrence.at_ns > 0 || occurrence.nth > 0 => {
             Err("ring 2 can only make the next flush fail")
