@@ -470,8 +470,10 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
 
             let successor = incident.names().of(to).to_string();
             let reason = hand_over(reason);
-            let has_failed =
-                next.is_some_and(|next| next.member != to || next.from_ms > entry.at_ms + 2 * election_ms);
+            let has_failed = next.is_some_and(|next| {
+                let is_late = next.from_ms > entry.at_ms + 2 * election_ms;
+                next.member != to || is_late || has_campaigned_unasked(incident, lost, next)
+            });
             let sentence = if has_failed {
                 format!("It tried to hand over {reason}, but {successor} did not take over.")
             } else {
@@ -482,6 +484,16 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
         Event::Removed => Some((Cause::Removed, REMOVED.to_owned())),
         _ => None,
     })
+}
+
+/// Whether the timeline of the next leader shows that it has won an ordinary election.
+fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadership) -> bool {
+    let entries = incident.timeline(next.member).into_iter().flat_map(|timeline| &timeline.entries);
+    let mut reasons = entries.filter_map(|entry| match entry.event {
+        Event::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
+        _ => None,
+    });
+    reasons.next_back() == Some(CampaignReason::Timeout)
 }
 
 /// The member to which a leader without a timeline has handed over.
@@ -526,4 +538,42 @@ fn leader_remedy(incident: &Incident, cause: Cause, blamed: &[Trouble], election
         duration(longest_ms + 2 * heartbeat_ms),
         duration(election_ms)
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Timeline;
+
+    /// Member 1 hands over to member 2, which has these campaigns, and leads soon after.
+    fn answer_after(campaigns: &[CampaignReason]) -> String {
+        let leads = |term, member| Event::Leader { term, leader: Some(member) };
+        let handover = Event::HandedOver { term: 2, to: 2, reason: HandOverReason::Shutdown };
+        let of_old =
+            vec![Entry::new(1000, leads(2, 1)), Entry::new(9000, handover), Entry::new(9200, leads(3, 2))];
+
+        let mut of_new = vec![Entry::new(1000, leads(2, 1))];
+        of_new.extend(campaigns.iter().map(|&reason| Entry::new(9100, Event::Campaign { term: 3, reason })));
+        of_new.push(Entry::new(9200, leads(3, 2)));
+
+        let timeline = |member, entries| Timeline { member, clock_ahead_ms: Some(0), entries };
+        let timelines = vec![timeline(1, of_old), timeline(2, of_new)];
+        let incident = Incident { until_ms: 10_000, timelines, ..Incident::default() };
+        leader(&incident, ONGOING).sentences.join(" ")
+    }
+
+    #[test]
+    fn successor_that_wins_an_ordinary_election_has_not_taken_over() {
+        use CampaignReason::{Timeout, Transfer};
+
+        for (campaigns, expected) in [
+            (&[Timeout][..], "did not take over"),
+            (&[Transfer], "It handed over"),
+            (&[Timeout, Transfer], "It handed over"),
+            (&[], "It handed over"),
+        ] {
+            let answer = answer_after(campaigns);
+            assert!(answer.contains(expected), "{campaigns:?}: {answer}");
+        }
+    }
 }
