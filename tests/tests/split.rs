@@ -217,6 +217,32 @@ async fn side_without_a_leader_is_compared() {
     assert!(answer["not_known"].to_string().contains("has reached no majority"), "{answer}");
 }
 
+#[tokio::test]
+async fn member_that_returns_without_a_majority_is_compared_by_its_directory() {
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    write(&cluster.members[2], "a=0");
+    cluster.members[2].terminate();
+    cluster.members[0].wait_ready();
+    write(&cluster.members[0], "a=old");
+    cluster.members[1].kill();
+    cluster.members[0].terminate();
+
+    let [old, _, forced] = &mut cluster.members[..] else { unreachable!("there are three members") };
+    forced.set_flags(&["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"]);
+    forced.spawn();
+    forced.wait_ready();
+    write(forced, "a=new");
+    old.spawn();
+    until("the old member has returned", async || status(&old.endpoint()).await.is_ok()).await;
+
+    let refusal = try_ctl(&[old, forced], &["why", "split"]).expect_err("the old member serves no keys");
+    assert!(refusal.contains("run this command with holdfastutl and that directory"), "{refusal}");
+
+    old.terminate();
+    let answer = utl(&["why", "split", &text(old.directory()), "--endpoints", &forced.endpoint()]);
+    assert!(answer.contains("Keys in conflict: 1"), "{answer}");
+}
+
 #[test]
 fn change_that_compactions_put_in_doubt_is_listed_and_never_applied() {
     let scratch = tempfile::tempdir().expect("a scratch directory");

@@ -82,7 +82,8 @@ impl Side {
     pub fn best(&self, client: &Client) -> &Witness {
         let rank = |it: &&Witness| {
             let may_log_in = it.is_given || !has_password(client);
-            (may_log_in, !it.status.is_learner, it.confirmed().is_some(), it.revision(), it.is_given)
+            let is_readable = !it.status.is_learner && it.serves_keys();
+            (may_log_in, is_readable, it.confirmed().is_some(), it.revision(), it.is_given)
         };
         self.witnesses.iter().max_by_key(rank).expect("a side is never empty")
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{CallError, Client, Endpoint, LoginMethod};
 use holdfast_core::status::Status as Refusal;
 use prost::Message;
@@ -113,6 +114,11 @@ impl Witness {
 
     pub fn confirmed(&self) -> Option<&Read> {
         self.read.as_ref()?.as_ref().ok()
+    }
+
+    /// A member serves no keys until a majority has confirmed its start.
+    pub fn serves_keys(&self) -> bool {
+        self.confirmed().is_some() || !self.status.errors.iter().any(|error| error == NOT_SERVING)
     }
 
     /// The status after a linearizable read.

@@ -38,6 +38,14 @@ pub struct Running {
 /// The side as a source. `client` has the user's settings.
 pub async fn source(side: &Side, client: &Client, timeout: Duration) -> Result<Source, Exit> {
     let best = side.best(client);
+    if !best.serves_keys() {
+        return Err(Exit::error(format!(
+            "cannot read {}: it serves no keys, because it has reached no majority since its start; stop it, keep its \
+             data directory, and run this command with holdfastutl and that directory",
+            plain(best.probe.endpoint.as_bytes())
+        )));
+    }
+
     let running = Running { client: side.connect(client).await?, timeout };
     let (timelines, _) = timelines_of(client, side, &TimelineRequest::default()).await?;
 
