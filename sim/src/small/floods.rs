@@ -97,8 +97,8 @@ pub fn list_on_one_connection(cluster: &mut Cluster, site: Site) -> Outcome {
     cluster.pass(READING_NS)
 }
 
-/// Small or large writes arrive on a few connections. A put passes them: of another client at any member, or on the
-/// same connection if they are large.
+/// Small or large writes arrive on a few connections, as puts or in transactions. A put passes them: of another client
+/// at any member, or on the same connection if they are large.
 pub fn write_on_few_connections(cluster: &mut Cluster, site: Site) -> Outcome {
     let is_large = cluster.rng.chance(0.5);
     let (count, value_len) = if is_large { (30, 4000) } else { (120, 20) };
@@ -106,11 +106,8 @@ pub fn write_on_few_connections(cluster: &mut Cluster, site: Site) -> Outcome {
     let mut flood = Vec::new();
     for number in 0..count {
         let put = cluster.calls.put("flood/key", value_len);
-        flood.push(cluster.send_as(
-            FIRST_GREEDY_CLIENT + number % connection_count,
-            site.m,
-            Request::Put(put),
-        ));
+        let write = cluster.in_any_form(put);
+        flood.push(cluster.send_as(FIRST_GREEDY_CLIENT + number % connection_count, site.m, write));
     }
 
     let shares_connection = is_large && cluster.rng.chance(0.5);
