@@ -303,6 +303,20 @@ fn many_modest_writers_take_turns_when_their_room_is_full() {
 }
 
 #[test]
+fn new_room_goes_to_the_writer_that_has_waited_longest() {
+    let mut account = limited();
+    account.set_write_room(Some(MIB));
+    let put = account.put_of(15 * KIB as usize);
+    let writers: Vec<ConnectionId> = (0..20).map(|_| account.connect()).collect();
+    let mut running: Vec<Grant> = writers.iter().map(|id| account.take_one(*id, put)).collect();
+    account.queue(writers[0], put, "first");
+    writers[1..14].iter().for_each(|id| account.queue(*id, put, "later"));
+
+    running.drain(..2).for_each(|grant| account.release(grant));
+    assert!(matches!(account.take_decisions()[..], [Decision::Admit("first", _), ..]));
+}
+
+#[test]
 fn calls_of_a_client_that_reads_slowly_wait_and_are_then_refused() {
     let mut account = limited();
     let id = account.connect();

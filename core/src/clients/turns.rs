@@ -57,6 +57,8 @@ pub(super) struct Turns {
     write_ns: Option<u64>,
     /// See `Account::set_write_room`.
     write_room_bytes: Option<u64>,
+    /// Whether a modest writer may be waiting only for room. Then the next room is given out by turns.
+    lacks_room: bool,
     /// By lane.
     windows: [Window; LANES.len()],
     /// By lane, the connections with waiting calls. The first one has the next turn.
@@ -176,6 +178,7 @@ impl<W> Account<W> {
             self.turns.rings[lane as usize].push_back(id);
         }
         queue.waiting.push_back((waiter, need.bytes));
+        self.turns.lacks_room |= !self.has_room_for_modest_writers();
     }
 
     pub(super) fn may_run(&self, record: &Record<W>, lane: Lane, bytes: u64) -> bool {
@@ -251,7 +254,7 @@ impl<W> Account<W> {
             }
 
             let mut passed_count = 0;
-            while self.is_window_open(lane) && passed_count < self.turns.rings[lane as usize].len() {
+            while self.has_turn_to_give(lane) && passed_count < self.turns.rings[lane as usize].len() {
                 let ring = &mut self.turns.rings[lane as usize];
                 let next = ring[0];
                 ring.rotate_left(1);
@@ -265,7 +268,16 @@ impl<W> Account<W> {
                 }
             }
             while self.admit_first(id, lane) {}
+
+            if lane == Lane::SmallWrite {
+                self.turns.lacks_room = !self.has_room_for_modest_writers();
+            }
         }
+    }
+
+    fn has_turn_to_give(&self, lane: Lane) -> bool {
+        let awaits_room = lane == Lane::SmallWrite && self.turns.lacks_room;
+        self.is_window_open(lane) || (awaits_room && self.has_room_for_modest_writers())
     }
 
     /// Returns whether the first waiting call of a connection could run.
