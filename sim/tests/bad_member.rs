@@ -121,3 +121,21 @@ fn copy_may_take_the_place_of_an_original_that_has_stopped_before() {
     let seed = 5_611_282_937_289_713_872;
     combination(599, seed).run(seed, &Transcript::new(false)).expect("the combination has a way out");
 }
+
+#[test]
+fn original_that_was_just_restarted_has_time_to_give_way() {
+    let (result, _) = run_small(SmallWorld::Volumes, 0x862b_069c_9209_fd24, false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn smaller_side_stops_although_a_log_of_the_larger_one_no_longer_shows_the_fork() {
+    let (result, _) = run_small(SmallWorld::BadDisks, 0x2ce6_92bd_d08b_ed99, false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn member_in_doubt_that_only_one_voter_refuses_asks_for_its_replacement() {
+    let (result, _) = run_small(SmallWorld::Volumes, 0x3286_45aa_27fc_59b8, false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}

@@ -73,6 +73,9 @@ impl Trust {
     /// Decides whether this member may exchange messages with the sender of an introduction.
     pub fn judge(&self, own: Own<'_>, other: &Introduction) -> Result<(), Objection> {
         self.introduction(own, other.from).compare(other)?;
+        if self.is_on_refused_side(own, other) {
+            return Err(Objection::Diverged);
+        }
 
         // Often, only the member with the longer log can see a difference.
         let is_told = other.of_receiver.diverged_run == self.public_epoch(self.settings.run);

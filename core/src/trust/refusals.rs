@@ -19,6 +19,16 @@ pub(super) struct Refusal {
     pub tick: u64,
 }
 
+impl Refusal {
+    /// Whether the data of the refused member has diverged, and a second member seems to have the same leader.
+    pub fn implicates(&self, second: &Introduction) -> bool {
+        let refused = &self.introduction;
+        let have_leaders = refused.has_leader && second.has_leader;
+        let have_same_leader = have_leaders && refused.term == second.term && refused.voters == second.voters;
+        self.objection == Objection::Diverged && refused.from != second.from && have_same_leader
+    }
+}
+
 impl Trust {
     /// Forgets old refusals, and prolongs the wait of a lone member that another cluster claims. A single other member
     /// does not prove which data is right, so that start only waits.
@@ -64,6 +74,14 @@ impl Trust {
         };
         let is_listed = self.refusal_by(lists_this_member).is_some();
         Some(Grounds::new(reason, if is_listed { Remedy::Replace } else { Remedy::Rejoin }))
+    }
+
+    /// Whether a member that this one does not list follows a second leader, together with one whose log differs. Its
+    /// own log may no longer reach back to the difference. If it were accepted, its side could seem to lack a majority.
+    pub(super) fn is_on_refused_side(&self, own: Own<'_>, other: &Introduction) -> bool {
+        let is_listed = own.state.members.get(other.from).is_some();
+        let has_other_leader = own.consensus.hears_leader() && other.term != own.consensus.term();
+        !is_listed && has_other_leader && self.refusal_by(|refusal| refusal.implicates(other)).is_some()
     }
 
     fn refusal_by(&self, is_meant: impl Fn(&Refusal) -> bool) -> Option<MemberId> {

@@ -17,6 +17,9 @@ use super::{fail, require};
 /// The operator leaves the members this time before each step. The longest wait that ends by itself is shorter.
 const PATIENCE_STEPS: u64 = 18 * SECOND;
 
+/// A second process with one id connects in a moment, and one of the two stops about three seconds later.
+const DUPLICATE_STEPS: u64 = 4 * SECOND;
+
 /// A cluster that needs more steps counts as a dead end.
 const STEPS_MAX: usize = 8;
 
@@ -94,11 +97,18 @@ fn end_drills(world: &mut World) {
             continue;
         }
 
-        let is_witness = |m: usize| world.are_connected(m, original) && world.are_connected(m, copy);
+        let have_witness = |world: &World| {
+            (0..world.machines.len())
+                .any(|m| world.are_connected(m, original) && world.are_connected(m, copy))
+        };
+        // A supervisor may just have started the original again.
+        while have_witness(world) && world.step < world.started_at[&original] + DUPLICATE_STEPS {
+            world.pass(1);
+        }
         require!(
             "identity",
             "copy-or-original-stops",
-            !(0..world.machines.len()).any(is_witness),
+            !have_witness(world),
             "m{original} and its copy both go on"
         );
         require!(
@@ -321,7 +331,9 @@ fn needs_replacement(world: &World, m: usize, endpoint: usize) -> bool {
     match (world.node(m).map(|node| node.verdict()), &machine.exit) {
         // It has other data, and reports the cluster that it refuses.
         (Some(Verdict::Serve { .. }), _) => machine.is_serving(),
-        (Some(verdict), _) => !world.are_connected(m, endpoint) && verdict.grounds().is_some(),
+        (Some(verdict), _) => verdict.grounds().is_some_and(|grounds| {
+            !world.are_connected(m, endpoint) || grounds.next_step.remedy == Some(Remedy::Replace)
+        }),
         (None, Some(Exit::Stopped(Verdict::Stop(grounds)))) => {
             require!(
                 "identity",
