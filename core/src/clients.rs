@@ -311,15 +311,20 @@ impl<W> Account<W> {
     }
 
     /// A large request cannot wait: its unread bytes would stop the other calls of its connection. So the last quarter
-    /// of the budget is kept for the clients that hold least. A request that is alone always fits.
+    /// of the budget is kept for the connections that hold least. A flood over many connections would fill that too, so
+    /// the last eighth is for those without another large request. A request that is alone always fits.
     fn fits_request(&self, own_bytes: u64, earlier_bytes: u64, coming_bytes: u64) -> bool {
         let budget_bytes = self.request_budget_bytes();
         let held_bytes = self.total.request_bytes;
         let left_by_others = budget_bytes.saturating_sub(held_bytes - own_bytes);
 
+        let holds_little = own_bytes + coming_bytes <= left_by_others / 2;
+        let has_no_other = own_bytes == earlier_bytes;
+        let spares_last_eighth = held_bytes + coming_bytes <= budget_bytes / 8 * 7;
+
         held_bytes == earlier_bytes
             || held_bytes + coming_bytes <= budget_bytes / 4 * 3
-            || own_bytes + coming_bytes <= left_by_others / 2
+            || (holds_little && (has_no_other || spares_last_eighth))
     }
 
     /// Large requests leave half of the free memory for their copies, and for other clients.

@@ -171,6 +171,17 @@ fn flood_of_large_requests_leaves_room_for_a_smaller_one() {
 }
 
 #[test]
+fn flood_over_many_connections_leaves_room_for_a_single_request() {
+    let mut account = limited();
+    let flooding: Vec<ConnectionId> = (0..30).map(|_| account.connect()).collect();
+    let rounds = flooding.iter().cycle().take(20 * flooding.len());
+    let _held: Vec<Grant> = rounds.flat_map(|id| account.take(*id, request(20_000), 1)).collect();
+
+    let modest = account.connect();
+    let _fits = account.take_one(modest, request(150_000));
+}
+
+#[test]
 fn upload_that_has_stopped_is_closed() {
     let mut account = limited();
     let [stalled, served] = [(); 2].map(|()| account.connect());
