@@ -183,8 +183,8 @@ impl Survey<'_> {
 
 /// The sides of a split brain. `None`: the endpoints have one history, as far as they respond.
 pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<Side>> {
-    let histories = Observer::new(client.unbounded(), timeouts).histories().await;
-    histories.ok().filter(|sides| sides.len() > 1)
+    let (sides, _) = Observer::new(client.unbounded(), timeouts).histories().await.ok()?;
+    Some(sides).filter(|sides| sides.len() > 1)
 }
 
 /// The timelines of one side, and its members that have none. Errors: the user is not root.

@@ -3,18 +3,22 @@
 mod load;
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use holdfast_tests::cluster::{ProcessCluster, status};
-use holdfast_tests::process::{Program, Server, built, clear_settings};
+use holdfast_tests::process::{Program, Server, built, clear_settings, free_port};
 use holdfast_tests::wait::{CTL_TIMEOUTS, until};
 use serde_json::{Value, json};
 
-/// Runs a program. Returns its output, or its errors if it fails.
-fn try_run(program: &str, arguments: &[&str]) -> Result<String, String> {
+fn output_of(program: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(built(program));
     clear_settings(&mut command);
-    let output = command.args(arguments).output().expect("it was built");
+    command.args(arguments).output().expect("it was built")
+}
+
+/// Runs a program. Returns its output, or its errors if it fails.
+fn try_run(program: &str, arguments: &[&str]) -> Result<String, String> {
+    let output = output_of(program, arguments);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
@@ -190,6 +194,52 @@ fn new_start_is_explained_to_root() {
     let refused = try_ctl(&[&old, &new], &["why", "split", "--user=ann:secret"]);
     assert!(refused.as_ref().is_err_and(|error| error.contains("permission denied")), "{refused:?}");
     assert!(ctl(&[&old], &["why", "split", "--user=root:secret"]).starts_with("No split brain"));
+}
+
+#[test]
+fn endpoint_that_cannot_be_read_is_named_and_prevents_an_all_clear() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, mut new) = restored_pair(scratch.path(), &[]);
+    write(&old, "a=old");
+    write(&new, "a=new");
+    let closed = format!("127.0.0.1:{}", free_port());
+    let run = |program: &str, endpoints: &[&str], arguments: &[&str]| {
+        let output =
+            output_of(program, &[arguments, &["--endpoints", &endpoints.join(",")], &CTL_TIMEOUTS].concat());
+        let all = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        (output.status.code(), all.split_whitespace().collect::<Vec<_>>().join(" "))
+    };
+    let check = |(code, text): (Option<i32>, String), expected_code: i32, part: &str| {
+        assert!(
+            code == Some(expected_code) && text.contains(part) && !text.contains("No split"),
+            "{code:?}: {text}"
+        );
+    };
+
+    let (staying, going) = (old.endpoint(), new.endpoint());
+    let file = text(&scratch.path().join("changes"));
+    let save = ["split", "save", &file, "--from", &going];
+    let (why, why_json) = (["why", "split"], ["why", "split", "-w", "json"]);
+    let reason = "nothing listens there (connection refused)";
+    let in_text = format!("{closed}: {reason}");
+    let in_json = format!(r#""unread_endpoints":[{{"endpoint":"{closed}","reason":"{reason}"}}]"#);
+    for (endpoints, code) in [(&[&*staying, &closed][..], 1), (&[&staying, &going, &closed], 0)] {
+        check(run("holdfastctl", endpoints, &why), code, &in_text);
+        check(run("holdfastctl", endpoints, &why_json), code, &in_json);
+        check(run("holdfastctl", endpoints, &save), code, &in_text);
+    }
+    let apply = ["split", "apply", &file];
+    check(run("holdfastctl", &[&staying, &closed], &apply), 0, &format!("Warning: cannot read {in_text}"));
+    assert_eq!(ctl_json(&[&old], &why)["unread_endpoints"], json!([]));
+
+    ctl(&[&old], &["user", "add", "root:secret"]);
+    ctl(&[&old], &["auth", "enable"]);
+    let without_user = format!("{staying}: etcdserver: user name is empty");
+    check(run("holdfastctl", &[&staying, &going], &why), 1, &without_user);
+
+    new.terminate();
+    let of_directory = ["why", "split", &text(new.directory()), "--user=root:secret"];
+    check(run("holdfastutl", &[&staying, &closed], &of_directory), 0, &in_text);
 }
 
 #[tokio::test]

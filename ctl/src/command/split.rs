@@ -14,6 +14,7 @@ mod running;
 mod save;
 mod source;
 mod stopped;
+mod unread;
 
 use std::path::Path;
 
@@ -22,6 +23,7 @@ use holdfast_client::Client;
 use self::pair::{Found, Pair};
 use self::report::{NoSplit, Report};
 pub use self::stopped::Directory;
+use self::unread::{Unread, with_login_advice};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
@@ -39,7 +41,7 @@ pub static WHY: Spec = Spec::leaf("split", "Compares the two sides of a split br
                 "why split command accepts no arguments; for data directories, use `holdfastutl why split`",
             ));
         }
-        explain(parsed, Some(parsed.connect().await?.0), Vec::new()).await
+        explain(parsed, Some(connect(parsed).await?), Vec::new()).await
     })
 })
 .long(
@@ -47,6 +49,7 @@ pub static WHY: Spec = Spec::leaf("split", "Compares the two sides of a split br
 
 Give it endpoints of both sides. It says when and how the history has forked, and lists the writes that only one
 side has, the keys in conflict, and the locks and elections with two holders. It changes nothing.
+The exit code is 1 if no split is found, but an endpoint cannot be read.
 For members that are not running, use `holdfastutl why split`.",
 )
 .flags(&[LIMIT.spec]);
@@ -67,7 +70,7 @@ static SAVE: Spec =
                     "split save command needs 1 argument; for data directories, use `holdfastutl split save`",
                 ));
             };
-            save(parsed, Path::new(path), Some(parsed.connect().await?.0), Vec::new()).await
+            save(parsed, Path::new(path), Some(connect(parsed).await?), Vec::new()).await
         })
     })
     .long(
@@ -78,6 +81,10 @@ With authentication, the command needs the role root. For members that are not r
     )
     .flags(&[FROM.spec]);
 
+async fn connect(parsed: &ParsedArgs) -> Result<Client, Exit> {
+    Ok(parsed.connect().await.map_err(with_login_advice)?.0)
+}
+
 /// Prints the answer of `why split`. `client`: that of the running members, if the user has named any.
 pub async fn explain(
     parsed: &ParsedArgs,
@@ -85,8 +92,13 @@ pub async fn explain(
     directories: Vec<Directory>,
 ) -> CommandResult {
     let printer = parsed.printer()?;
-    let sources = match pair::find(parsed, client, directories).await? {
-        Found::One(description) => return printer.print(&NoSplit(description)),
+    let (found, unread) = pair::find(parsed, client, directories).await?;
+    let no_split = |description| {
+        printer.print(&NoSplit { description, unread: &unread })?;
+        if unread.is_empty() { Ok(()) } else { Err(Exit::silent(1)) }
+    };
+    let sources = match found {
+        Found::One(description) => return no_split(description),
         Found::Two(sources) => *sources,
     };
 
@@ -96,9 +108,9 @@ pub async fn explain(
     };
     let pair = Pair::compare(sources).await?;
     if let Some(description) = pair.one_history() {
-        return printer.print(&NoSplit(description));
+        return no_split(description);
     }
-    printer.print(&Report::read(&pair, limit).await)
+    printer.print(&Report::read(&pair, &unread, limit).await)
 }
 
 /// Runs `split save`.
@@ -119,22 +131,29 @@ pub async fn save(
         )));
     }
 
-    let sources = match pair::find(parsed, client, directories).await? {
-        Found::One(description) => return Err(only_one_side(&description)),
+    let (found, unread) = pair::find(parsed, client, directories).await?;
+    let sources = match found {
+        Found::One(description) => return Err(only_one_side(&description, &unread)),
         Found::Two(sources) => *sources,
     };
     let Some(going) = sources.iter().position(|source| source.is_named(&from)) else {
         let [first, second] = sources.map(|source| source.description);
-        return Err(Exit::arguments(format!("--from {from:?} belongs to neither side: {first}; {second}")));
+        let cause = unread::as_cause(&unread);
+        return Err(Exit::arguments(format!(
+            "--from {from:?} belongs to neither side: {first}; {second}{cause}"
+        )));
     };
 
     let pair = Pair::compare(sources).await?;
     match pair.one_history() {
-        Some(description) => Err(only_one_side(&description)),
-        None => save::write(&pair, going, path).await,
+        Some(description) => Err(only_one_side(&description, &unread)),
+        None => save::write(&pair, going, &unread, path).await,
     }
 }
 
-fn only_one_side(description: &str) -> Exit {
-    Exit::error(format!("only one side was found: {description}; name both sides"))
+fn only_one_side(description: &str, unread: &[Unread]) -> Exit {
+    Exit::error(format!(
+        "only one side was found: {description}; name both sides{}",
+        unread::as_cause(unread)
+    ))
 }

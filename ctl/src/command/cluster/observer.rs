@@ -133,10 +133,11 @@ impl Observer {
         findings
     }
 
-    /// The histories that the endpoints and the members in their lists belong to. Never empty.
-    pub(crate) async fn histories(&self) -> Result<Vec<Side>, ObserveError> {
-        let Look { shown, others, .. } = self.settled_look().await?;
-        Ok(split::histories(shown, others))
+    /// The histories that the endpoints and the members in their lists belong to, which are never empty, and the
+    /// endpoints that have returned no status.
+    pub(crate) async fn histories(&self) -> Result<(Vec<Side>, Vec<Probe>), ObserveError> {
+        let Look { shown, others, silent } = self.settled_look().await?;
+        Ok((split::histories(shown, others), silent))
     }
 
     /// Like `settled_look`, and remembers the cluster for the next check.

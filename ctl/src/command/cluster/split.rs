@@ -178,7 +178,7 @@ impl Side {
     }
 }
 
-fn has_password(client: &Client) -> bool {
+pub fn has_password(client: &Client) -> bool {
     matches!(client.config().identity, LoginMethod::Password { .. })
 }
 

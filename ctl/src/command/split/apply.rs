@@ -16,13 +16,13 @@ use super::outcome::{Fate, Outcome, Reason};
 use super::running::Running;
 use super::save::mark;
 use super::source::Progress;
+use super::unread;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::command::cluster::Observer;
 use crate::command::cluster::split::Side;
 use crate::exit::{CommandResult, Exit};
-use crate::output::Format;
+use crate::output::{Format, print_error_line};
 use crate::undo::commit::{bytes_max, commit, is_too_large};
 use crate::undo::{lock_name, swap};
 
@@ -141,7 +141,10 @@ impl Target {
     async fn find(parsed: &ParsedArgs, header: &Header) -> Result<Target, Exit> {
         let (client, _) = parsed.connect().await?;
         let timeouts = Timeouts::of(parsed);
-        let mut sides = Observer::new(client.clone(), timeouts).histories().await?;
+        let (mut sides, unread) = unread::histories(&client, timeouts).await?;
+        // The checks below identify the side that stays without these endpoints.
+        unread.iter().for_each(|it| print_error_line(&format!("Warning: cannot read {}", it.describe())));
+
         sides.retain(Side::is_given);
         let [side] = &sides[..] else {
             return Err(Exit::arguments(format!(

@@ -11,9 +11,9 @@ use super::origin::{Kind, Origin};
 use super::running;
 use super::source::{Source, Store};
 use super::stopped::{self, Directory};
+use super::unread::{self, Unread};
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::command::cluster::Observer;
 use crate::command::cluster::split::Side;
 use crate::exit::Exit;
 
@@ -33,17 +33,18 @@ pub struct Pair {
     pub origin: Option<Origin>,
 }
 
+/// Also returns the named endpoints that cannot be read.
 /// Errors: there are more than two sides, or one of them refuses the user.
 pub async fn find(
     parsed: &ParsedArgs,
     client: Option<Client>,
     directories: Vec<Directory>,
-) -> Result<Found, Exit> {
+) -> Result<(Found, Vec<Unread>), Exit> {
     let timeouts = Timeouts::of(parsed);
     let stopped = stopped::sources(directories);
-    let mut sides = match &client {
-        Some(client) => Observer::new(client.clone(), timeouts).histories().await?,
-        None => Vec::new(),
+    let (mut sides, unread) = match &client {
+        Some(client) => unread::histories(client, timeouts).await?,
+        None => (Vec::new(), Vec::new()),
     };
 
     // A side that was only found in a list of members counts if the user has named no second one.
@@ -53,13 +54,14 @@ pub async fn find(
     let descriptions =
         sides.iter().map(Side::describe).chain(stopped.iter().map(|it| it.description.clone()));
     match &descriptions.collect::<Vec<_>>()[..] {
-        [only] => return Ok(Found::One(only.clone())),
+        [only] => return Ok((Found::One(only.clone()), unread)),
         [_, _] => {}
         all => {
             return Err(Exit::error(format!(
-                "there are {} histories: {}; name the endpoints or directories of two at a time",
+                "there are {} histories: {}; name the endpoints or directories of two at a time{}",
                 all.len(),
-                all.join("; ")
+                all.join("; "),
+                unread::as_cause(&unread)
             )));
         }
     }
@@ -71,7 +73,7 @@ pub async fn find(
         }
     }
     sources.extend(stopped);
-    Ok(Found::Two(sources.try_into().ok().expect("there are two descriptions")))
+    Ok((Found::Two(sources.try_into().ok().expect("there are two descriptions")), unread))
 }
 
 impl Pair {

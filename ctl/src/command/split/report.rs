@@ -11,6 +11,7 @@ use super::comparison::{Difference, DoubleLock};
 use super::log::Change;
 use super::outcome::count;
 use super::pair::Pair;
+use super::unread::Unread;
 use crate::command::journal::time_text;
 use crate::go::json::{Object, list, string};
 use crate::output::json_bytes::with_bytes;
@@ -21,11 +22,15 @@ use crate::stamps::words;
 const LETTERS: [&str; 2] = ["A", "B"];
 const SIDES: [&str; 2] = ["side A", "side B"];
 
-/// The description of the only history.
-pub struct NoSplit(pub String);
+/// The answer if all that was read has one history.
+pub struct NoSplit<'a> {
+    pub description: String,
+    pub unread: &'a [Unread],
+}
 
 pub struct Report<'a> {
     pair: &'a Pair,
+    unread: &'a [Unread],
     /// The number of entries that each list shows.
     limit: usize,
     writes: [Vec<&'a Change>; 2],
@@ -36,24 +41,49 @@ pub struct Report<'a> {
     doubts: Vec<String>,
 }
 
-impl Printable for NoSplit {
+impl Printable for NoSplit<'_> {
     fn simple(&self, out: &mut Lines) {
+        if !self.unread.is_empty() {
+            out.line(paragraph(&format!(
+                "It is unknown whether there is a split brain, because {} could not be read. The rest has one \
+                 history: {}.",
+                count(self.unread.len(), "endpoint"),
+                self.description
+            )));
+            list_unread(out, self.unread);
+            let remedy = "What to do: Run the command again when all endpoints can be read. For a member that stays \
+                          down, or has another password, name its directory with `holdfastutl why split`.";
+            return out.line(format!("\n{}", paragraph(remedy)));
+        }
+
         out.line(paragraph(&format!(
             "No split brain was found. All that was read has one history: {}. A second cluster is found only if you \
              name one of its endpoints, or its directory with `holdfastutl why split`.",
-            self.0
+            self.description
         )));
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
-        let sides = [Object::new().text("description", &self.0)];
-        Ok(Object::new().raw("is_split", false).list("sides", sides).to_string())
+        let sides = [Object::new().text("description", &self.description)];
+        let object = Object::new().raw("is_split", false).list("sides", sides);
+        Ok(with_unread(object, self.unread).to_string())
     }
 }
 
-impl Report<'_> {
+fn list_unread(out: &mut Lines, unread: &[Unread]) {
+    if !unread.is_empty() {
+        out.line(format!("\nEndpoints that could not be read: {}", unread.len()));
+        unread.iter().for_each(|it| out.raw(list_item(&it.describe())));
+    }
+}
+
+fn with_unread(object: Object, unread: &[Unread]) -> Object {
+    object.raw("unread_endpoints", list(unread.iter().map(Unread::json)))
+}
+
+impl<'a> Report<'a> {
     /// Reads the stamps of what is shown, and the users and roles.
-    pub async fn read(pair: &Pair, limit: usize) -> Report<'_> {
+    pub async fn read(pair: &'a Pair, unread: &'a [Unread], limit: usize) -> Report<'a> {
         let comparison = &pair.comparison;
         let writes = [0, 1].map(|side| -> Vec<&Change> {
             let known = pair.logs[side].after(comparison.shared_revision);
@@ -87,7 +117,7 @@ impl Report<'_> {
             doubts.push(doubt);
             Vec::new()
         });
-        Report { pair, limit, writes, conflicts, stamps, accounts, doubts }
+        Report { pair, unread, limit, writes, conflicts, stamps, accounts, doubts }
     }
 
     fn sentences(&self) -> Vec<String> {
@@ -181,6 +211,7 @@ impl Printable for Report<'_> {
             out.line(format!("\nSide {letter}: {}", source.description));
             out.line(format!("  lists {}: {}", count(names.len(), "member"), names.join(", ")));
         }
+        list_unread(out, self.unread);
 
         let locks = &self.pair.comparison.double_locks;
         self.section(out, "Locks and elections with two holders", locks, |DoubleLock { name, holders }| {
@@ -238,6 +269,6 @@ impl Printable for Report<'_> {
             .raw("locks", list(locks))
             .raw("users_and_roles", list(self.accounts.iter().map(|it| string(it))))
             .raw("not_known", list(self.doubts.iter().map(|it| string(it))));
-        Ok(object.to_string())
+        Ok(with_unread(object, self.unread).to_string())
     }
 }

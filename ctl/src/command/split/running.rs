@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::log::Change;
 use super::source::{Progress, Source, Store};
+use super::unread::with_login_advice;
 use crate::command::cluster::split::Side;
 use crate::command::history::follow;
 use crate::exit::Exit;
@@ -46,7 +47,7 @@ pub async fn source(side: &Side, client: &Client, timeout: Duration) -> Result<S
         )));
     }
 
-    let running = Running { client: side.connect(client).await?, timeout };
+    let running = Running { client: side.connect(client).await.map_err(with_login_advice)?, timeout };
     let (timelines, _) = timelines_of(client, side, &TimelineRequest::default()).await?;
 
     let mut places = vec![best.probe.endpoint.clone()];

@@ -13,13 +13,14 @@ use super::log::Change;
 use super::outcome::count;
 use super::pair::Pair;
 use super::source::Progress;
+use super::unread::Unread;
 use crate::exit::{CommandResult, Exit};
 use crate::output::screen::list_item;
 use crate::output::{print, print_line};
 
-pub async fn write(pair: &Pair, going: usize, path: &Path) -> CommandResult {
+pub async fn write(pair: &Pair, going: usize, unread: &[Unread], path: &Path) -> CommandResult {
     let failed = |error: io::Error| Exit::error(format!("write {}: {}", path.display(), error_text(&error)));
-    let header = header(pair, going).await;
+    let header = header(pair, going, unread).await;
     let mut writer = Writer::create(path, header.clone()).map_err(failed)?;
 
     // If a key that only the other side has is in doubt, this side may have deleted it.
@@ -70,11 +71,12 @@ pub async fn write(pair: &Pair, going: usize, path: &Path) -> CommandResult {
     header.notes.iter().try_for_each(|note| print(list_item(note).as_bytes()))
 }
 
-async fn header(pair: &Pair, going: usize) -> Header {
+async fn header(pair: &Pair, going: usize, unread: &[Unread]) -> Header {
     let mut names = ["the side that stays"; 2];
     names[going] = "the side that goes";
     let mut notes = pair.account_differences(names).await.unwrap_or_else(|doubt| vec![doubt]);
     notes.extend(pair.doubts());
+    notes.extend(unread.iter().map(|it| format!("The comparison could not read {}.", it.describe())));
 
     let staying = &pair.sources[1 - going];
     Header {
