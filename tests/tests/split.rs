@@ -142,6 +142,39 @@ fn writes_that_a_restore_has_lost_are_applied_once() {
 }
 
 #[test]
+fn change_that_a_compaction_may_hide_is_not_applied_again() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &[]);
+    write(&new, "a=new b c=new d=new e=new");
+    write(&old, "a=old");
+    let file = text(&scratch.path().join("changes"));
+    ctl(&[&old, &new], &["split", "save", &file, "--from", &new.endpoint()]);
+    ctl(&[&old], &["split", "apply", &file]);
+
+    let overwrite = ["split", "apply", &file, "--overwrite"];
+    let compact = || {
+        write(&old, "z=0");
+        ctl(&[&old], &["compaction", &ctl_json(&[&old], &["get", "z"])["header"]["revision"].to_string()]);
+    };
+    write(&old, "b=later c=later d");
+    compact();
+    let outcome = ctl_json(&[&old], &overwrite);
+    assert_eq!(keys(&outcome["left_out"]), ["b", "c", "d"], "{outcome}");
+    assert!((0..3).all(|index| outcome["left_out"][index]["reason"] == "compacted"), "{outcome}");
+    assert_eq!(contents(&old), "a=new b=later c=later e=new z=0");
+
+    // The same holds for a conflict that --overwrite has resolved.
+    write(&old, "a=later");
+    compact();
+    let outcome = ctl(&[&old], &overwrite);
+    assert!(
+        outcome.ends_with("1 applied before, 4 left out. Of those, 4 may have been applied before."),
+        "{outcome}"
+    );
+    assert_eq!(contents(&old), "a=later b=later c=later e=new z=0");
+}
+
+#[test]
 fn compacted_side_is_compared_by_its_keys_whether_it_runs_or_not() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let (mut old, mut new) = restored_pair(scratch.path(), &[]);

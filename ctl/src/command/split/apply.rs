@@ -1,7 +1,8 @@
 //! `split apply`: writes the changes in a file to the side that stays.
 //!
 //! The command keeps no state. The history of the cluster shows what an earlier run has applied, and each write
-//! compares its key. So the command may be interrupted and repeated while clients write.
+//! compares its key. So the command may be interrupted and repeated while clients write. A key for which a compaction
+//! has removed that evidence is never written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -42,6 +43,7 @@ pub static SPEC: Spec =
         "Writes the changes in a file of `split save` to the side that stays.
 
 Locks, elections and keys with a lease are never written, and keys in conflict only with --overwrite.
+Nor is a key written if a compaction hides whether its change was applied before.
 Each key that is left out is listed. Users and roles are not changed. The command may be interrupted and repeated.",
     )
     .flags(&[DRY_RUN.spec, OVERWRITE.spec]);
@@ -87,9 +89,7 @@ async fn apply(parsed: &ParsedArgs) -> CommandResult {
     let (currents, is_history_whole) = target.read(&header, &changes).await?;
     let overwrites = parsed.get(OVERWRITE);
     let fate_of = |(change, current)| match fate(change, current, header.revision, is_history_whole) {
-        Fate::LeftOut(Reason::Conflict | Reason::Changed | Reason::Compacted) if overwrites => {
-            Fate::Overwritten
-        }
+        Fate::LeftOut(Reason::Conflict | Reason::Changed) if overwrites => Fate::Overwritten,
         fate => fate,
     };
     let mut fates: Vec<Fate> = changes.iter().zip(&currents).map(fate_of).collect();
@@ -105,6 +105,7 @@ async fn apply(parsed: &ParsedArgs) -> CommandResult {
 fn fate(change: &SavedChange, current: &Current, saved_revision: i64, is_history_whole: bool) -> Fate {
     let is_missing = current.mod_revision == 0;
     let is_equal = if change.value.is_some() { current.has_saved_value } else { is_missing };
+    let is_untouched = !is_missing && current.mod_revision <= saved_revision;
     let leases = [change.lease, current.lease];
 
     if change.value.is_none() && is_missing {
@@ -117,12 +118,13 @@ fn fate(change: &SavedChange, current: &Current, saved_revision: i64, is_history
         Fate::Present
     } else if change.is_in_doubt {
         Fate::LeftOut(Reason::InDoubt)
+    } else if !is_history_whole && !is_untouched {
+        // An earlier run may have applied the change, and a client may have replaced it.
+        Fate::LeftOut(Reason::Compacted)
     } else if change.is_conflict {
         Fate::LeftOut(Reason::Conflict)
     } else if current.has_changed || current.mod_revision > saved_revision {
         Fate::LeftOut(Reason::Changed)
-    } else if is_missing && !is_history_whole {
-        Fate::LeftOut(Reason::Compacted)
     } else {
         Fate::Applied
     }

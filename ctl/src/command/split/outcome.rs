@@ -30,6 +30,11 @@ pub enum Reason {
     TooLarge,
 }
 
+const COMPACTED_REMEDY: &str = "The cluster was compacted since the file was saved. Where that hides whether a change \
+                                was applied before, even --overwrite leaves the key alone. If no earlier run \
+                                has applied this file, save a new one and apply that. Otherwise write the keys that \
+                                you want yourself; the file has their values.";
+
 pub struct Outcome<'a> {
     pub changes: &'a [SavedChange],
     /// One for each change.
@@ -46,9 +51,7 @@ impl Reason {
             Reason::Conflict => ("conflict", "it is in conflict"),
             Reason::InDoubt => ("in_doubt", "a compaction hides which side has changed it"),
             Reason::Changed => ("changed", "it has changed since the file was saved"),
-            Reason::Compacted => {
-                ("compacted", "a compaction hides whether it has changed since the file was saved")
-            }
+            Reason::Compacted => ("compacted", "a compaction hides whether it was applied before"),
             Reason::TooLarge => ("too_large", "it is too large for a request"),
         }
     }
@@ -90,11 +93,18 @@ impl Printable for Outcome<'_> {
         }
         self.notes.iter().for_each(|note| out.raw(list_item(&printable(note))));
 
+        let hidden = self.count(Fate::LeftOut(Reason::Compacted));
+        let mut reservation = String::new();
+        if hidden > 0 {
+            out.raw(list_item(COMPACTED_REMEDY));
+            reservation = format!(" Of those, {hidden} may have been applied before.");
+        }
+
         let applied = self.count(Fate::Applied) + self.count(Fate::Overwritten);
         let present = self.count(Fate::Present);
         let left_out = self.fates.len() - applied - present;
         out.line(format!(
-            "{apply} {}; {present} applied before, {left_out} left out.",
+            "{apply} {}; {present} applied before, {left_out} left out.{reservation}",
             count(applied, "change")
         ));
     }
