@@ -91,7 +91,7 @@ Name exactly one endpoint. The filename - means standard output. The download ha
 --command-timeout is set.
 
 With --newest, name several endpoints. They need no leader, so this saves what is left of a failed cluster.
-It does not replace a file that has a later revision.
+It refuses the endpoints of a split brain, and does not replace a file that has a later revision.
 
 With --every, <filename> is an existing directory. Until it is interrupted, the command saves a snapshot
 there at each interval, from the first of the --endpoints that responds and has a quorum. The file gets

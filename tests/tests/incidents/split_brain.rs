@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use holdfast_tests::cluster::ProcessCluster;
+use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::{Program, Server, built, free_port};
-use holdfast_tests::wait::CTL_TIMEOUTS;
+use holdfast_tests::wait::{CTL_TIMEOUTS, until};
 
-use super::{ctl, run};
+use super::{ctl, path_in, run};
 
 /// The exit code and the output of `cluster`.
 pub fn examine(endpoints: &[String], flags: &[&str]) -> (Option<i32>, String) {
@@ -16,6 +16,18 @@ pub fn examine(endpoints: &[String], flags: &[&str]) -> (Option<i32>, String) {
         &built("holdfastctl"),
         &[&["cluster", "--endpoints", &endpoints.join(",")], &CTL_TIMEOUTS[..], flags].concat(),
     )
+}
+
+/// Checks that `snapshot save --newest` saves a file exactly if the endpoints have one history.
+fn check_newest(endpoints: &[String], history_count: usize) {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let file = path_in(scratch.path(), "newest.db");
+    let save = ["snapshot", "save", "--newest", &file, "--endpoints", &endpoints.join(",")];
+    let (code, text) = run(&built("holdfastctl"), &[&save[..], &CTL_TIMEOUTS].concat());
+
+    let is_split = history_count > 1;
+    assert_eq!((code, Path::new(&file).exists()), (Some(i32::from(is_split)), !is_split), "{text}");
+    assert_eq!(text.contains(&format!("belong to {history_count} different histories")), is_split, "{text}");
 }
 
 /// Checks that each rotation of the endpoints shows the same cluster out of `count`. Returns the last output.
@@ -53,6 +65,7 @@ fn members_that_have_each_formed_a_cluster_are_found() {
     let members = scratch.each_ref().map(|scratch| start(scratch.path()));
     let endpoints = || members.iter().map(Server::endpoint).collect::<Vec<_>>();
     check_split(endpoints(), 2);
+    check_newest(&endpoints(), 2);
     // The token of one cluster is invalid in the other.
     for member in &members {
         ctl(member, &["user", "add", "root:secret"]);
@@ -71,6 +84,10 @@ fn member_that_was_forced_into_a_new_cluster_is_found() {
     ctl(&cluster.members[0], &["put", "k", "of the majority"]);
     check_split(cluster.endpoints(), 2);
     check_split(cluster.endpoints()[..1].to_vec(), 2);
+
+    check_newest(&cluster.endpoints(), 2);
+    check_newest(&cluster.endpoints()[..2], 1);
+    check_newest(&cluster.endpoints()[2..], 1);
 }
 
 /// Follows the advice for `permanently removed from the cluster` in docs/operate/troubleshooting.md.
@@ -111,7 +128,25 @@ fn forced_copies_are_found_next_to_a_healthy_cluster() {
         let of_copies = copies.each_ref().map(Server::endpoint).to_vec();
         let text = check_split([cluster.endpoints(), of_copies.clone()].concat(), 3);
         assert!(text.contains(": 3 members, m"), "{text}");
+        check_newest(&[cluster.endpoints(), of_copies.clone()].concat(), 3);
+        check_newest(&cluster.endpoints(), 1);
         check_split(of_copies, 2);
+    }
+}
+
+#[tokio::test]
+async fn members_without_a_quorum_have_one_history() {
+    for program in all_programs() {
+        let mut cluster = ProcessCluster::start(program, 4, &[]);
+        ctl(&cluster.members[0], &["put", "k", "v"]);
+        cluster.members[2..].iter_mut().for_each(Server::kill);
+        for endpoint in &cluster.endpoints()[..2] {
+            until("the member knows no leader", async || {
+                status(endpoint).await.expect("it runs").leader == 0
+            })
+            .await;
+        }
+        check_newest(&cluster.endpoints(), 1);
     }
 }
 

@@ -140,6 +140,33 @@ impl Observer {
         Ok((split::histories(shown, others), silent))
     }
 
+    /// The histories that the user's endpoints belong to, and the response of each, in their order. No other member is
+    /// queried, and no endpoint has to list the members, so all may be learners.
+    pub(crate) async fn given_histories(&self) -> (Vec<Side>, Vec<Probe>) {
+        let mut looks_left = LOOKS_MAX;
+        loop {
+            looks_left -= 1;
+            let given = self.client.config().endpoints.iter();
+            let found = join_all(given.map(|it| Witness::find(&self.client, it, true, self.timeouts))).await;
+            let probe_of = |found: &Result<Witness, Box<Probe>>| match found {
+                Ok(witness) => witness.probe.clone(),
+                Err(probe) => Probe::clone(probe),
+            };
+            let probes = found.iter().map(probe_of).collect();
+
+            // A single endpoint has one history, so it need not wait for a majority.
+            let mut witnesses: Vec<Witness> = found.into_iter().flatten().collect();
+            if witnesses.len() > 1 {
+                join_all(witnesses.iter_mut().map(Witness::confirm)).await;
+            }
+            let mut sides = split::sides(witnesses, None).into_iter();
+            let histories = sides.next().map_or(Vec::new(), |shown| split::histories(shown, sides.collect()));
+            if histories.len() <= 1 || looks_left == 0 {
+                return (histories, probes);
+            }
+        }
+    }
+
     /// Like `settled_look`, and remembers the cluster for the next check.
     async fn look(&mut self) -> Result<Look, ObserveError> {
         let look = self.settled_look().await?;

@@ -4,23 +4,25 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
+use crate::cli::globals::Timeouts;
+use crate::command::cluster::Observer;
+use crate::command::cluster::split::Side;
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
-use crate::probe::{Probe, probe};
+use crate::probe::Probe;
 
 /// Prints what each endpoint has, and returns the best one. `path`: the file that its snapshot will replace.
 ///
-/// Errors: none responds, they are of different clusters, or the file has newer data.
+/// Errors: none responds, they have different histories, or the file has newer data.
 pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<String, Exit> {
     let client = Client::connect(config.clone()).await.map_err(bad_connection)?;
-    let probes =
-        join_all(config.endpoints.iter().map(|endpoint| probe(&client, endpoint.clone(), within))).await;
-    let mut cluster_id = None;
+    let timeouts = Timeouts { dial: within, call: within };
+    let (histories, probes) = Observer::new(client, timeouts).given_histories().await;
+
     let mut found = Vec::new();
     for Probe { endpoint, status, .. } in probes {
         let is_waiting = status.as_ref().is_ok_and(|status| status.errors.iter().any(|it| it == NOT_SERVING));
@@ -32,11 +34,6 @@ pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<Stri
                 "{endpoint} has applied entry {index}, but sends no snapshot, because it has started without a \
                  majority; `holdfastutl snapshot restore` can read its data directory"
             )),
-            Ok((_, header)) if *cluster_id.get_or_insert(header.cluster_id) != header.cluster_id => {
-                return Err(Exit::error(format!(
-                    "{endpoint} belongs to another cluster than the endpoints before it"
-                )));
-            }
             Ok((index, header)) => {
                 print_error_line(&format!(
                     "{endpoint} has applied entry {index}, at revision {}",
@@ -46,15 +43,32 @@ pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<Stri
             }
         }
     }
+
+    check_one_history(&histories)?;
     let (revision, endpoint) = choose(&found)?;
     check_not_newer(path, revision)?;
     Ok(endpoint.to_owned())
 }
 
+/// The numbers of entries of two histories do not show which has the right data.
+fn check_one_history(histories: &[Side]) -> CommandResult {
+    if histories.len() <= 1 {
+        return Ok(());
+    }
+    let each: Vec<String> = histories.iter().map(Side::describe).collect();
+    Err(Exit::error(format!(
+        "split brain: the endpoints belong to {} different histories: {}; name the endpoints of one at a time, and \
+         save each into a file of its own; `holdfastctl why split` compares them",
+        histories.len(),
+        each.join("; ")
+    )))
+}
+
 /// `found`: the applied index, the revision and the endpoint of each response. Returns the last two of the best one.
 fn choose(found: &[(u64, i64, String)]) -> Result<(i64, &str), Exit> {
     let (_, revision, endpoint) = found.iter().max().ok_or_else(|| Exit::error("no endpoint responds"))?;
-    // A cluster that has started empty at the same addresses has the id of the old one.
+    // A cluster that has started empty at the same addresses has the ids of the old one. If neither has a majority,
+    // they look like one history.
     match found.iter().find(|(_, other, _)| other > revision) {
         Some((_, _, other)) => Err(Exit::error(format!(
             "{endpoint} has applied more entries than {other}, but has an earlier revision, so they may have different \
