@@ -80,6 +80,11 @@ pub async fn why_silent(endpoint: &str, tls: Option<Arc<tls::Config>>) -> Option
     }
 }
 
+/// Whether the endpoint responds, and knows no leader. It tells that to any user.
+pub async fn lacks_leader(endpoint: &str, tls: Option<Arc<tls::Config>>, within: Duration) -> bool {
+    timeout(within, request_status(Endpoint::parse(endpoint), tls)).await == Ok(Ok(State::NoLeader))
+}
+
 /// Why a call had no user, according to the flags.
 fn missing_user(user: &str, password: &str) -> Option<String> {
     let (name, of_name) = user.split_once(':').unwrap_or((user, ""));

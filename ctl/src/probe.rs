@@ -17,12 +17,14 @@ use holdfast_api::server_info::{
 };
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
-use holdfast_client::{CallError, ChannelError, Client, tls};
+use holdfast_client::{CallError, ChannelError, Client, ConnectError, tls};
 use tokio::join;
 use tokio::time::timeout;
 use tonic::Response;
 
 use crate::diagnosis::why_silent;
+
+pub const NO_LEADER_FOR_LOGIN: &str = "it runs, but knows no leader, and so cannot check the login";
 
 /// The result of the check of an endpoint.
 #[derive(Clone, Debug)]
@@ -59,6 +61,12 @@ pub enum ProbeError {
     TimedOut(Duration),
     #[error("the server there belongs to another cluster")]
     OtherCluster,
+    #[error("{NO_LEADER_FOR_LOGIN}")]
+    NoLeaderForLogin,
+    #[error("it runs, but the login has failed: {0}")]
+    Login(ConnectError),
+    #[error("it refuses the password, unlike another endpoint, so it may belong to another cluster")]
+    OtherPassword,
 }
 
 impl From<CallError> for ProbeError {

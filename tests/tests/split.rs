@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use holdfast_tests::cluster::{ProcessCluster, status};
-use holdfast_tests::process::{Program, Server, built, clear_settings, free_port};
+use holdfast_tests::process::{Program, Server, built, clear_settings, free_port, http_get};
 use holdfast_tests::wait::{CTL_TIMEOUTS, until};
 use serde_json::{Value, json};
 
@@ -273,6 +273,55 @@ fn endpoint_that_cannot_be_read_is_named_and_prevents_an_all_clear() {
     new.terminate();
     let of_directory = ["why", "split", &text(new.directory()), "--user=root:secret"];
     check(run("holdfastutl", &[&staying, &closed], &of_directory), 0, &in_text);
+}
+
+/// Checks that the commands which compare endpoints read the first one, and name the second with this reason.
+fn assert_is_named_to_root(readable: &Server, unreadable: &Server, dial_timeout: &str, reason: &str) {
+    let endpoints = format!("--endpoints={},{}", readable.endpoint(), unreadable.endpoint());
+    let flags = [&endpoints, "--user=root:secret", dial_timeout, "-w", "json"];
+
+    for command in [&["cluster"][..], &["why", "split"]] {
+        let output = output_of("holdfastctl", &[command, &flags].concat());
+        let answer = String::from_utf8_lossy(&output.stdout);
+        assert!(answer.contains(&unreadable.endpoint()) && answer.contains(reason), "{output:?}");
+        assert_eq!(output.status.code(), Some(1));
+    }
+}
+
+fn enable_authentication(server: &Server, password: &str) {
+    ctl(&[server], &["user", "add", &format!("root:{password}")]);
+    ctl(&[server], &["auth", "enable"]);
+}
+
+#[test]
+fn side_with_another_password_is_named() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &[]);
+    enable_authentication(&old, "secret");
+    enable_authentication(&new, "another");
+
+    assert_is_named_to_root(&old, &new, CTL_TIMEOUTS[0], "it refuses the password, unlike another endpoint");
+    let refused = try_ctl(&[&old, &new], &["cluster", "--user=root:wrong"]);
+    assert!(refused.as_ref().is_err_and(|error| error.contains("authentication failed")), "{refused:?}");
+}
+
+#[tokio::test]
+async fn side_that_lacks_a_leader_for_the_login_is_named() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let healthy = Server::start(Program::holdfast(), scratch.path(), &["--bcrypt-cost=4"]);
+    enable_authentication(&healthy, "secret");
+
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 2, &["--bcrypt-cost=4"]);
+    enable_authentication(&cluster.members[0], "secret");
+    cluster.members[1].kill();
+    let alone = &cluster.members[0];
+    until("the member knows no leader", async || {
+        http_get(alone.client_port, "/metrics").is_some_and(|all| all.contains("etcd_server_has_leader 0"))
+    })
+    .await;
+
+    // The member leaves a login unanswered until this timeout.
+    assert_is_named_to_root(&healthy, alone, "--dial-timeout=5s", "it runs, but knows no leader");
 }
 
 #[tokio::test]

@@ -56,7 +56,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     }
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let client = Client::connect(config).await.map_err(bad_connection)?;
+    let client = Client::connect_to_any(config).await.map_err(bad_connection)?;
     let mut observer = Observer::new(client, Timeouts::of(parsed));
     observer.hashed_bytes_max = hashes::BYTES_MAX;
     let interval = Duration::from_secs(parsed.get(WATCH));

@@ -24,9 +24,10 @@ use self::pair::{Found, Pair};
 use self::report::{NoSplit, Report};
 pub use self::stopped::Directory;
 use self::unread::{Unread, with_login_advice};
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::Format;
 
 pub const FROM: Flag<String> =
@@ -82,7 +83,8 @@ With authentication, the command needs the role root. For members that are not r
     .flags(&[FROM.spec]);
 
 async fn connect(parsed: &ParsedArgs) -> Result<Client, Exit> {
-    Ok(parsed.connect().await.map_err(with_login_advice)?.0)
+    let config = globals::config(parsed).await?;
+    Client::connect_to_any(config).await.map_err(bad_connection).map_err(with_login_advice)
 }
 
 /// Prints the answer of `why split`. `client`: that of the running members, if the user has named any.

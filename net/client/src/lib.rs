@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::select_ok;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::status::Status as Refusal;
 use prost::Message;
@@ -139,7 +140,29 @@ impl Client {
         Client::open(config, false).await
     }
 
+    /// Like `connect`, but one endpoint that accepts the login is enough. Others may lack a leader, or belong to
+    /// another cluster with another password.
+    #[doc(hidden)]
+    pub async fn connect_to_any(config: Config) -> Result<Client, ConnectError> {
+        let client = Client::without_login(config, true)?;
+        let Err(error) = client.log_in().await else { return Ok(client) };
+        if client.config.endpoints.len() == 1 {
+            return Err(error);
+        }
+
+        let connect = |endpoint: &String| Box::pin(Client::connect(client.config.at(endpoint)));
+        let (accepted, _) =
+            select_ok(client.config.endpoints.iter().map(connect)).await.map_err(|_| error)?;
+        Ok(Client { caller: accepted.caller, ..client })
+    }
+
     async fn open(config: Config, reconnects: bool) -> Result<Client, ConnectError> {
+        let client = Client::without_login(config, reconnects)?;
+        client.log_in().await?;
+        Ok(client)
+    }
+
+    fn without_login(config: Config, reconnects: bool) -> Result<Client, ConnectError> {
         let Config { send_bytes_max, receive_bytes_max, .. } = config;
         if receive_bytes_max > 0 && send_bytes_max > receive_bytes_max {
             return Err(ConnectError::SendLimitTooHigh { send_bytes_max, receive_bytes_max });
@@ -149,14 +172,15 @@ impl Client {
         let pool = Pool::open(Arc::clone(&config), reconnects)?;
         let caller =
             Caller { identity: config.identity.clone(), token: Mutex::default(), requires_leader: false };
-        let client = Client { config, pool: Arc::new(pool), caller: Arc::new(caller), deadline: None };
+        Ok(Client { config, pool: Arc::new(pool), caller: Arc::new(caller), deadline: None })
+    }
 
-        let bounded = match client.config.dial_timeout {
-            Duration::ZERO => client.clone(),
-            dial_timeout => client.clone().until(Instant::now() + dial_timeout),
+    async fn log_in(&self) -> Result<(), ConnectError> {
+        let bounded = match self.config.dial_timeout {
+            Duration::ZERO => self.clone(),
+            dial_timeout => self.clone().until(Instant::now() + dial_timeout),
         };
-        bounded.authenticate().await.map_err(ConnectError::Login)?;
-        Ok(client)
+        bounded.authenticate().await.map_err(ConnectError::Login)
     }
 
     /// Returns a client that shares the connections and uses this token, or none.

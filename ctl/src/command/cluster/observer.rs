@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::Utc;
 use futures_util::future::join_all;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::{CallError, Client, LoginMethod};
+use holdfast_client::{CallError, Client};
 use tokio::join;
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ use super::overview::Overview;
 use super::past::Past;
 use super::settings;
 use super::split::{self, Side};
-use super::witness::Witness;
+use super::witness::{Witness, has_password};
 use crate::cli::globals::Timeouts;
 use crate::exit::Exit;
 use crate::probe::Probe;
@@ -179,8 +179,7 @@ impl Observer {
 
     /// Errors: no endpoint lists the members.
     async fn settled_look(&self) -> Result<Look, ObserveError> {
-        if self.cluster_id.is_some() && matches!(self.client.config().identity, LoginMethod::Password { .. })
-        {
+        if self.cluster_id.is_some() && has_password(&self.client) {
             // A call renews the token if it has expired since the last check. The probes report any failure.
             self.client
                 .clone()

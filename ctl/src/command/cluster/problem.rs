@@ -9,7 +9,7 @@ use holdfast_core::status::Status as Refusal;
 use super::overview::{DAY_SECONDS, MemberView, Overview, Report, is_unstarted};
 use crate::go::humanize;
 use crate::output::screen::plain;
-use crate::probe::{ClockOffset, Probe};
+use crate::probe::{ClockOffset, NO_LEADER_FOR_LOGIN, Probe};
 
 /// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.
 const QUOTA_PERCENT_MAX: i64 = 80;
@@ -132,6 +132,13 @@ fn no_reply(overview: &Overview, view: &MemberView) -> Option<Problem> {
             overview.name_of(member_id)
         );
         return Some(Problem { kind: "damage", member_id, text });
+    }
+    if why.contains(NO_LEADER_FOR_LOGIN) {
+        let text = format!(
+            "{} runs, but knows no leader, and so cannot check the login. Its log and its /readyz name the reason.",
+            overview.name_of(member_id)
+        );
+        return Some(Problem { kind: "no_leader", member_id, text });
     }
     let text = format!("{} does not respond. {why}.", overview.name_of(member_id));
     Some(Problem { kind: "no_reply", member_id, text })

@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::{Client, LoginMethod};
+use holdfast_client::Client;
 
 use super::overview::Overview;
 use super::problem::Problem;
-use super::witness::{Witness, is_same_address};
+use super::witness::{Witness, has_password, is_same_address};
 use crate::exit::{Exit, bad_connection};
 use crate::output::screen::plain;
 
@@ -176,10 +176,6 @@ impl Side {
             self.revision()
         )
     }
-}
-
-pub fn has_password(client: &Client) -> bool {
-    matches!(client.config().identity, LoginMethod::Password { .. })
 }
 
 /// Whether `one` had a state that `other` lacks after a later linearizable read. That is impossible with a shared log.

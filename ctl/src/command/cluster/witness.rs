@@ -6,13 +6,14 @@ use std::time::Duration;
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::server_info::NOT_SERVING;
-use holdfast_client::{CallError, Client, Endpoint, LoginMethod};
+use holdfast_client::{CallError, Client, ConnectError, Endpoint, LoginMethod};
 use holdfast_core::status::Status as Refusal;
 use prost::Message;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
+use crate::diagnosis::lacks_leader;
 use crate::probe::{Probe, ProbeError, probe};
 
 /// A linearizable read that is faster than this is not repeated, and never reported.
@@ -196,23 +197,47 @@ fn sorted(mut list: pb::MemberListResponse) -> Option<Vec<pb::Member>> {
 /// Checks an endpoint, and returns the client that it accepts. A token is valid in one cluster only.
 async fn probe_as_user(client: &Client, endpoint: &str, is_given: bool, within: Duration) -> (Client, Probe) {
     let found = probe(client, endpoint.to_owned(), within).await;
-    let refusals = [Refusal::InvalidAuthToken, Refusal::UserEmpty, Refusal::AuthOldRevision];
-    // A server that receives a token from a later entry than it has does not refuse it, but waits. It still shows its
-    // clock.
-    let may_be_token = |error: &ProbeError| {
-        found.clock.is_some()
-            || matches!(error, ProbeError::Call(error) if refusals.iter().any(|it| error.is(*it)))
-    };
-    let has_password = matches!(client.config().identity, LoginMethod::Password { .. });
-    if !has_password || !found.status.as_ref().is_err_and(may_be_token) {
+    let is_about_token = is_about_token(&found);
+    let runs_but_fails = found.status.is_err() && found.clock.is_some();
+    if !has_password(client) || !(is_about_token || runs_but_fails) {
         return (client.clone(), found);
     }
+
     // The password goes only to endpoints that the user has named.
-    if is_given && let Ok(Ok(own)) = timeout(within, Client::connect(client.config().at(endpoint))).await {
-        let found = probe(&own, endpoint.to_owned(), within).await;
-        return (own, found);
+    let login = if is_given { Some(log_in(client, endpoint, within).await) } else { None };
+    let error = match login {
+        Some(Ok(own)) => {
+            let found = probe(&own, endpoint.to_owned(), within).await;
+            return (own, found);
+        }
+        // Only an error about the token hides the real reason.
+        _ if !is_about_token => return (client.clone(), found),
+        Some(Err(ConnectError::Login(error))) if error.is(Refusal::AuthFailed) => ProbeError::OtherPassword,
+        _ if lacks_leader(endpoint, client.tls(), within).await => ProbeError::NoLeaderForLogin,
+        Some(Err(error)) => ProbeError::Login(error),
+        None => return (client.clone(), found),
+    };
+    (client.clone(), Probe { status: Err(error), ..found })
+}
+
+fn is_about_token(probe: &Probe) -> bool {
+    let refusals = [Refusal::InvalidAuthToken, Refusal::UserEmpty, Refusal::AuthOldRevision];
+    match &probe.status {
+        Err(ProbeError::Call(error)) => refusals.iter().any(|refusal| error.is(*refusal)),
+        // A server that receives a token from a later entry than it has does not refuse it, but waits. It still shows
+        // its clock.
+        Err(ProbeError::TimedOut(_)) => probe.clock.is_some(),
+        _ => false,
     }
-    (client.clone(), found)
+}
+
+async fn log_in(client: &Client, endpoint: &str, within: Duration) -> Result<Client, ConnectError> {
+    let login = timeout(within, Client::connect(client.config().at(endpoint))).await;
+    login.unwrap_or(Err(ConnectError::Login(CallError::TimedOut)))
+}
+
+pub fn has_password(client: &Client) -> bool {
+    matches!(client.config().identity, LoginMethod::Password { .. })
 }
 
 /// Whether two endpoints are spellings of one address, such as `host:2379` and `http://host:2379`.

@@ -1,21 +1,17 @@
 //! The endpoints that the user has named, and that cannot be read. Each may belong to a side of its own.
 
-use std::time::Duration;
-
-use futures_util::future::join_all;
-use holdfast_client::{CallError, Client, ConnectError};
+use holdfast_client::{CallError, Client};
 use holdfast_incident::words::printable;
-use tokio::time::timeout;
 
 use crate::cli::globals::Timeouts;
 use crate::command::cluster::Observer;
-use crate::command::cluster::split::{Side, has_password};
+use crate::command::cluster::split::Side;
 use crate::exit::{Code, Exit};
 use crate::go::json::Object;
 use crate::probe::{Probe, ProbeError};
 
-const LOGIN_ADVICE: &str = "a login with a password needs a leader; for a side without one, use a certificate of \
-                            root, or its data directories with holdfastutl";
+const LOGIN_ADVICE: &str =
+    "for a side without a leader, use a certificate of root, or its data directories with holdfastutl";
 
 pub struct Unread {
     endpoint: String,
@@ -24,22 +20,12 @@ pub struct Unread {
 
 impl Unread {
     /// `None`: the endpoint was only found in a list of members.
-    async fn explain(probe: Probe, client: &Client, within: Duration) -> Option<Unread> {
-        let Probe { endpoint, status, clock, .. } = probe;
-        let error = status.err().filter(|_| client.config().endpoints.contains(&endpoint))?;
-        let mut reason = error.to_string();
-
-        // The error of a server that runs is about the token of another side, and hides why its own login has failed.
-        let is_running = clock.is_some() || matches!(error, ProbeError::Call(_));
-        if is_running && has_password(client) {
-            match timeout(within, Client::connect(client.config().at(&endpoint))).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(ConnectError::Login(CallError::TimedOut))) | Err(_) => {
-                    reason = format!("the login has timed out ({LOGIN_ADVICE})");
-                }
-                Ok(Err(refusal)) => reason = refusal.to_string(),
-            }
-        }
+    fn of(probe: Probe, given: &[String]) -> Option<Unread> {
+        let Probe { endpoint, status, .. } = probe;
+        let reason = match status.err().filter(|_| given.contains(&endpoint))? {
+            error @ ProbeError::NoLeaderForLogin => format!("{error} ({LOGIN_ADVICE})"),
+            error => error.to_string(),
+        };
         Some(Unread { endpoint, reason })
     }
 
@@ -57,8 +43,8 @@ impl Unread {
 /// Errors: no endpoint lists the members.
 pub async fn histories(client: &Client, timeouts: Timeouts) -> Result<(Vec<Side>, Vec<Unread>), Exit> {
     let (sides, silent) = Observer::new(client.clone(), timeouts).histories().await?;
-    let each = silent.into_iter().map(|probe| Unread::explain(probe, client, timeouts.dial));
-    Ok((sides, join_all(each).await.into_iter().flatten().collect()))
+    let given = &client.config().endpoints;
+    Ok((sides, silent.into_iter().filter_map(|probe| Unread::of(probe, given)).collect()))
 }
 
 /// The end of an error that these endpoints may have caused. It is empty if there are none.
@@ -69,7 +55,9 @@ pub fn as_cause(unread: &[Unread]) -> String {
 /// Adds advice to the error of a new client whose login has timed out.
 pub fn with_login_advice(exit: Exit) -> Exit {
     if exit == Exit::new(Code::BadConnection, CallError::TimedOut) {
-        return Exit::new(Code::BadConnection, format!("{} ({LOGIN_ADVICE})", CallError::TimedOut));
+        let text =
+            format!("{} (a login with a password needs a leader; {LOGIN_ADVICE})", CallError::TimedOut);
+        return Exit::new(Code::BadConnection, text);
     }
     exit
 }
