@@ -177,6 +177,9 @@ async fn forgotten_member_does_not_stop_etcd_and_is_converted_later() {
     let Some(release) = releases().pop() else { return };
     let mut cluster = cluster_with_forgotten_member(&release);
 
+    let (_, screen) = try_ctl(&cluster.members[1], "cluster -w json --dial-timeout=60s");
+    assert!(screen.contains("m1 runs Holdfast and knows no leader, while etcd leads"), "{screen}");
+
     let forgotten = &mut cluster.members[0];
     forgotten.kill();
     convert_and_spawn(forgotten, &release);

@@ -46,6 +46,7 @@ pub fn problems(overview: &Overview) -> Vec<Problem> {
     let mut all = Vec::new();
     all.extend(no_leader(overview));
     all.extend(overview.members.iter().filter_map(|view| no_reply(overview, view)));
+    all.extend(overview.members.iter().filter_map(|view| forgotten(overview, view)));
     all.extend(overview.alarms.iter().map(|(member, alarm)| raised(overview, *member, alarm)));
     for view in &overview.members {
         let Ok(report) = &view.report else { continue };
@@ -142,6 +143,24 @@ fn no_reply(overview: &Overview, view: &MemberView) -> Option<Problem> {
     }
     let text = format!("{} does not respond. {why}.", overview.name_of(member_id));
     Some(Problem { kind: "no_reply", member_id, text })
+}
+
+/// A member that may have been left out on the way back to etcd. It takes the others for stopped, and says so.
+fn forgotten(overview: &Overview, view: &MemberView) -> Option<Problem> {
+    let report = view.report.as_ref().ok()?;
+    let leader = overview.members.iter().find(|view| view.member.id == overview.leader)?;
+    let etcd_leads = !leader.report.as_ref().ok()?.is_holdfast;
+    // In a move from etcd, a member reports its equality only after it has reached the leader.
+    let is_alone = report.is_holdfast && report.status.leader == 0 && report.equality.is_none();
+
+    (etcd_leads && is_alone).then(|| {
+        let name = overview.name_of(view.member.id);
+        let text = format!(
+            "{name} runs Holdfast and knows no leader, while etcd leads the others. Do not force a new cluster. If the \
+             cluster has gone back to etcd, stop {name}, convert it with `holdfastutl to-etcd`, and start etcd."
+        );
+        Problem { kind: "no_leader", member_id: view.member.id, text }
+    })
 }
 
 fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
