@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
 use holdfast_report::{Group, number, show};
-use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS, Worlds};
+use holdfast_sim::plan::Profile;
+use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS, Worlds, draw, run_plan};
 
 /// The number of seeds with the group `ring-1`.
 const FULL_SEEDS: u64 = 3 * TEST_SEEDS;
@@ -114,4 +115,10 @@ fn repeated_seed_has_an_identical_trace() {
         }
         .run(),
     );
+}
+
+#[test]
+fn snapshot_whose_chunks_overtake_each_other_lets_no_read_time_out() {
+    let (result, _) = run_plan(draw(0xc8bb_25ee_7a57_06ad, Profile::NoFaults, Some(3)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
 }

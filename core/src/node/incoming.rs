@@ -9,7 +9,7 @@
 //! (3), and then reads the file. If it dropped the data earlier, a failed transfer would leave it with a log that
 //! could elect it, and without a state to lead with.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft::eraftpb::Message;
@@ -30,8 +30,8 @@ use crate::snapshot::StateDecoder;
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::Identity;
 
-/// Chunks that may wait for the disk. The sender has no more than this in flight.
-const WAITING_MAX: usize = 8;
+/// Chunks that may wait for the disk or for earlier ones. The sender has no more than this in flight.
+const WAITING_MAX: u64 = 8;
 
 /// A state being received.
 pub(super) struct SnapshotReceiver {
@@ -41,6 +41,8 @@ pub(super) struct SnapshotReceiver {
     /// Number of the next chunk to accept, and the accepted ones that have not been written yet.
     next: u64,
     waiting: VecDeque<Chunk>,
+    /// Chunks that have overtaken an earlier one, by number. The sender would repeat them only after a growing pause.
+    early: BTreeMap<u64, SnapshotChunk>,
     decoding: Decoding,
     load: Load,
     /// The length of the accepted chunks.
@@ -78,6 +80,7 @@ impl SnapshotReceiver {
             index: chunk.index,
             next: 0,
             waiting: VecDeque::new(),
+            early: BTreeMap::new(),
             decoding: Decoding::new(StateDecoder::new(version_max)),
             load: Load::AtOnce,
             file_bytes: 0,
@@ -90,6 +93,22 @@ impl SnapshotReceiver {
 
     pub fn index(&self) -> LogIndex {
         self.index
+    }
+
+    /// Whether the chunk with this number is still missing, and may wait.
+    fn wants(&self, number: u64) -> bool {
+        (self.next..self.passed_to_disk() + WAITING_MAX).contains(&number)
+    }
+
+    /// Keeps a chunk that is wanted, and accepts all that follow without a gap. Errors: see `take`.
+    fn add(&mut self, chunk: SnapshotChunk, identity: Identity) -> Result<(), &'static str> {
+        self.early.insert(chunk.number, chunk);
+        assert!((self.waiting.len() + self.early.len()) as u64 <= WAITING_MAX, "few chunks wait");
+
+        while let Some(chunk) = self.early.remove(&self.next) {
+            self.take(chunk, identity)?;
+        }
+        Ok(())
     }
 
     /// Accepts the next chunk. Errors: it is not part of a checkpoint for this member.
@@ -120,14 +139,17 @@ impl SnapshotReceiver {
 
     /// The number of chunks to acknowledge. The last one is acknowledged only when Raft gets the announcement.
     fn acknowledged(&self) -> u64 {
-        let passed_to_disk = self.next - self.waiting.len() as u64;
         let has_all = !self.decoding.is_reading();
-        passed_to_disk.min(self.next - u64::from(has_all))
+        self.passed_to_disk().min(self.next - u64::from(has_all))
+    }
+
+    fn passed_to_disk(&self) -> u64 {
+        self.next - self.waiting.len() as u64
     }
 
     /// Whether a step has been returned, so that there may be a temporary file.
     pub fn has_started(&self) -> bool {
-        self.next > self.waiting.len() as u64
+        self.passed_to_disk() > 0
     }
 
     /// Whether the last step of the file has been returned.
@@ -171,6 +193,7 @@ impl SnapshotReceiver {
     pub fn add_memory(&self, account: &mut MemoryAccount) {
         account.snapshot_bytes += self.decoding.allocated_bytes();
         account.transfer_bytes += self.waiting.iter().map(|chunk| chunk.bytes.len() as u64).sum::<u64>();
+        account.transfer_bytes += self.early.values().map(|chunk| chunk.bytes.len() as u64).sum::<u64>();
     }
 
     /// Begins to read the file, if its data has been left out. Returns whether it does.
@@ -243,10 +266,10 @@ impl Checkpointing {
         let Some(incoming) = self.incoming().filter(is_current) else {
             return turn.effects.push(ack(0));
         };
-        if chunk.number != incoming.next || incoming.waiting.len() >= WAITING_MAX {
+        if !incoming.wants(chunk.number) {
             return turn.effects.push(ack(incoming.acknowledged()));
         }
-        if let Err(what) = incoming.take(chunk, identity) {
+        if let Err(what) = incoming.add(chunk, identity) {
             self.drop_incoming();
             if what == STATE_IS_NEWER {
                 return turn.halt(what.to_owned());

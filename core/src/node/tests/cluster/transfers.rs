@@ -1,5 +1,7 @@
 //! Snapshots that are sent at the wrong time or to the wrong member.
 
+use std::cmp::Reverse;
+
 use super::*;
 use crate::request::{DeleteRangeRequest, RequestOp, TxnRequest};
 
@@ -68,6 +70,36 @@ fn follower_continues_if_its_snapshot_acknowledgements_were_lost() {
     // Without this member there is no quorum, so there is no later state for it either.
     cluster.disconnected.extend(cluster.others(leader).into_iter().filter(|id| *id != lagging));
     cluster.put(leader, "k", b"last");
+}
+
+#[test]
+fn chunks_that_overtake_each_other_are_not_sent_again() {
+    let mut cluster = TestCluster::new(3, tight());
+    let leader = cluster.leader();
+    let lagging = cluster.others(leader)[0];
+    cluster.disconnected.insert(lagging);
+    for _ in 0..40 {
+        cluster.put(leader, "k", &[0; 1_000]);
+    }
+    cluster.disconnected.clear();
+
+    let number_of = |input: &Input| match input {
+        Input::Peer { message: PeerMessage::SnapshotChunk(chunk), .. } => Some(chunk.number),
+        _ => None,
+    };
+    let mut numbers: Vec<u64> = Vec::new();
+    cluster.until("the snapshot is installed", |cluster| {
+        let machine = cluster.machines.get_mut(&lagging).expect("a running member");
+        // The first chunk begins the transfer, and the others arrive in reverse order.
+        let order = |input: &Input| number_of(input).filter(|number| *number > 0).map(Reverse);
+        machine.driver.inputs.sort_by_key(order);
+
+        numbers.extend(machine.driver.inputs.iter().filter_map(number_of));
+        machine.notes.iter().any(|note| matches!(note, Note::SnapshotInstalled { .. }))
+    });
+
+    assert!(!numbers.is_sorted(), "{numbers:?}");
+    assert_eq!(numbers.iter().collect::<BTreeSet<_>>().len(), numbers.len(), "{numbers:?}");
 }
 
 /// The follower lacks more entries than are always kept in memory, but fewer than a connected follower may lack.
