@@ -193,7 +193,7 @@ async fn leak_watchers(stream: &mut WatchStream) {
     panic!("no watcher was refused");
 }
 
-/// Leaks watchers and streams until each is refused. The first stream has the watchers.
+/// Leaks watchers and streams until each is refused.
 async fn leak_watchers_and_streams(member: &Server) -> Vec<WatchStream> {
     let mut client = Client::new(&member.endpoint());
     let mut watchers = WatchStream::open(&mut client, large_watcher(0)).await.expect("it is the first");

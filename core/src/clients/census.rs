@@ -108,9 +108,11 @@ impl<W> Account<W> {
         clients
     }
 
-    /// The most that the node can hope for from `make_room`.
+    /// The most that the node can hope for from `make_room`. That includes a client that has just been disconnected:
+    /// until its memory is free, the node would otherwise refuse the very response for which it has given way.
     pub fn reclaimable_bytes(&mut self) -> u64 {
-        self.rivals().iter().find(|client| !client.is_being_served()).map_or(0, |client| client.held_bytes)
+        let largest = self.rivals().into_iter().find(|client| !client.is_being_served());
+        largest.map_or(0, |client| client.held_bytes).max(self.leaving_bytes())
     }
 
     /// The node has reported `FurtherOutput::MemoryWanted`. Only clients that hold more than is wanted give way.

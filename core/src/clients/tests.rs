@@ -137,6 +137,21 @@ fn client_gives_way_to_the_list_of_another_but_not_to_its_own() {
 }
 
 #[test]
+fn list_can_hope_for_the_memory_of_a_disconnected_client_until_that_is_free() {
+    let mut account = limited();
+    let [large, small] = [(); 2].map(|()| account.connect());
+    let _streams = account.take(large, STREAM, 400);
+    account.set_in_node(&[(small, InNode { waiting_count: 1, ..InNode::default() })].into());
+    let held_bytes = account.reclaimable_bytes();
+
+    account.make_room(4 * MIB);
+    assert_eq!((account.disconnected(), account.reclaimable_bytes()), (vec![large], held_bytes));
+
+    account.pass(UNREAD_NS);
+    assert_eq!(account.reclaimable_bytes(), 0);
+}
+
+#[test]
 fn full_process_closes_the_connection_that_has_sent_most_on_streams() {
     let mut account = limited();
     let [polite, flooding] = [(); 2].map(|()| account.connect());

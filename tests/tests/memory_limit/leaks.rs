@@ -11,8 +11,7 @@ use holdfast_tests::watch_stream::WatchStream;
 use tonic::Code;
 
 use super::{
-    assert_survives, fill_with_leases, leak_watchers, leak_watchers_and_streams, put_ballast, put_small_keys,
-    until_refused,
+    assert_survives, fill_with_leases, leak_watchers_and_streams, put_ballast, put_small_keys, until_refused,
 };
 
 fn ctl(server: &Server, line: &str) -> String {
@@ -34,10 +33,11 @@ fn largest_connection(server: &Server) -> serde_json::Value {
 async fn others_watch_write_and_list_beside_leaked_watchers() {
     assert_survives(async |server| {
         let mut polite = Client::new(&server.endpoint());
-        for number in 0..120 {
+        // Their list takes about 9 MB. One of 3 MB sometimes fits beside the watchers.
+        for number in 0..360 {
             put_small_keys(polite.clone(), number, 0).await.expect("there is room");
         }
-        let mut leaked = leak_watchers_and_streams(server).await;
+        let _leaked = leak_watchers_and_streams(server).await;
         assert!(largest_connection(server)["watchers"].as_u64() > Some(1000));
         assert_has(&ctl(server, "cluster"), "of its memory for clients");
 
@@ -45,8 +45,6 @@ async fn others_watch_write_and_list_beside_leaked_watchers() {
         let mut watch = WatchStream::open(&mut polite, create).await.expect("it holds little");
         assert!(!watch.next().await.canceled);
 
-        // The allocator may have returned pages since, which would leave room for the list.
-        leak_watchers(&mut leaked[0]).await;
         let all = pb::RangeRequest { key: "leak/".into(), range_end: "leak0".into(), ..Default::default() };
         polite.kv.range(all).await.expect("the largest client gives way");
         until_logged(server, &["disconnecting the client that holds most"]).await;
