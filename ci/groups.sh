@@ -16,10 +16,12 @@ group ring-2 "1,000 seeds of the whole server, optimised"
 group ring-3 "the slow tests with real processes at their full size"
 group upgrades "moves from earlier releases of etcd, and an upgrade from state version 3" net/etcd
 group console "the console and the simulator's page in a browser" \
-    ctl/console 'ctl/src/console*' 'sim/tools/src/explain*' sim/tools/tests/external/browser.rs tests/tests/console.rs
+    server/ctl/console 'server/ctl/src/console*' 'sim/tools/src/explain*' \
+    sim/tools/tests/external/browser.rs tests/tests/console.rs
 group clients "programs in other languages, the client of Kubernetes, proxies, alerts, traces and S3" \
-    docs/{monitoring,proxies,recipes} server/lab ctl/src/archive/{http,s3}.rs tests/bbolt tests/clients/kubernetes \
-    'net/src/spans*' tests/collector tests/tests/{archives/s3,kubernetes,proxies,recipes,traces}.rs
+    docs/{monitoring,proxies,recipes} server/lab server/ctl/src/archive/{http,s3}.rs tests/bbolt \
+    tests/clients/kubernetes 'net/src/spans*' tests/collector \
+    tests/tests/{archives/s3,kubernetes,proxies,recipes,traces}.rs
 group packages "the tarball, the .deb, the .rpm, the lab's packages and the chart" \
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites

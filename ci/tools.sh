@@ -124,7 +124,7 @@ install_python_tools() {
 # JavaScript are the console's.
 install_package_tools() {
     install_python_tools
-    npm --prefix ctl/console ci --loglevel=error > /dev/null
+    npm --prefix server/ctl/console ci --loglevel=error > /dev/null
     conda kubernetes-helm 4.2.0
     offer kubernetes-helm-4.2.0 helm
     install_kubernetes

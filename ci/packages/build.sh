@@ -60,7 +60,7 @@ stage() {
     # Log lines and help texts refer to the pages, and these to the other files, such as alert rules and recipes.
     list_manual | xargs -0 cp --parents --no-preserve=mode -t "$share/doc/holdfast"
     for sample in docs/install/*; do ln -sf "../../${sample##*/}" "$share/doc/holdfast/$sample"; done
-    cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
+    cp server/ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
 
 # write_notices: writes the licences of all packages in the programs, and their list (SBOM).

@@ -18,7 +18,7 @@ pack_wheel() (
 )
 
 pack_npm() (
-    local tsc=$PWD/ctl/console/node_modules/.bin/tsc project=$PWD/lab/javascript
+    local tsc=$PWD/server/ctl/console/node_modules/.bin/tsc project=$PWD/lab/javascript
     copy_lab javascript javascript
     "$tsc" --project "$project" --emitDeclarationOnly --outDir .
     npm pack --silent --pack-destination "$dist" > /dev/null

@@ -11,7 +11,7 @@ const IMPURE_WORDS: [&str; 6] = ["async", "await", "static mut", "atomic", "mpsc
 const IMPURE_STD_MODULES: [&str; 6] = ["time", "thread", "fs", "net", "env", "process"];
 
 /// Folders whose code also runs in ring 2, where the order of branches must depend only on the seed.
-const SIMULATED: [&str; 3] = ["net/", "server/", "sim/"];
+const SIMULATED: [&str; 3] = ["net/", "server/member/", "sim/"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -51,7 +51,7 @@ mod tests {
                 "async fn asynchronous() {} // std::net\nuse std::{fmt::{self, env}, fs::File};",
             ),
             ("core/src/a/tests.rs", "use std::fs;\n#[ignore]"),
-            ("ctl/src/a.rs", "select! { () = a => std::fs::read(\"todo!\") }"),
+            ("tests/src/a.rs", "select! { () = a => std::fs::read(\"todo!\") }"),
             ("net/src/a.rs", "select! {\n biased; }\nselect! { () = a => {} }"),
         ]);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Runs the tests of the console, which are in `ctl/console/tests`, in a headless Chromium.
+//! Runs the tests of the console, which are in `server/ctl/console/tests`, in a headless Chromium.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use holdfast_tests::etcd::{EARLIER_VERSIONS, VERSION, server_in_any_group};
 use holdfast_tests::foreign::{WITHIN, run};
 use holdfast_tests::process::{built, free_port};
 
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ctl/console");
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/ctl/console");
 
 /// Installs the library that drives the browser, once. Errors: it cannot be downloaded.
 static LIBRARIES: LazyLock<Result<(), String>> = LazyLock::new(|| {

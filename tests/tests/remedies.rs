@@ -22,7 +22,7 @@ const CLAUSE_STARTS: [&str; 8] = ["; ", ": ", ". ", ", ", ", or ", ", and ", "th
 const PASSIVES: [&str; 5] =
     ["can be deleted", "can be removed", "must be deleted", "must be removed", "must be replaced"];
 
-const SOURCES: [&str; 4] = ["core", "net", "ctl", "server"];
+const SOURCES: [&str; 3] = ["core/src", "net", "server"];
 /// The pages to which messages and alerts refer.
 const PAGES: [&str; 3] =
     ["docs/operate/troubleshooting.md", "docs/operate/clustering.md", "docs/monitoring/rules.yml"];

@@ -4,17 +4,14 @@
 use std::path::{Path, PathBuf};
 
 /// The folders at the root of the repository.
-const FOLDERS: [&str; 16] = [
+const FOLDERS: [&str; 13] = [
     ".cargo",
     ".ci",
     ".github",
-    "archive",
     "chart",
     "ci",
     "core",
-    "ctl",
     "docs",
-    "incident",
     "lab",
     "net",
     "scenarios",

@@ -91,7 +91,7 @@ impl Ring {
         let is_scenario = is_in(&["scenarios/"]) && !file.ends_with(".tsv") && !file.ends_with(".md");
         let is_of_ring = match self {
             Ring::Core => is_in(&["sim/tools/src/bin/"]),
-            Ring::Server => is_in(&["server/", "net/", "sim/madsim/src/"]),
+            Ring::Server => is_in(&["server/member/", "net/", "sim/madsim/src/"]),
         };
         is_in(&["core/", "sim/src/", "Cargo.lock"]) || is_scenario || is_of_ring
     }

@@ -1,8 +1,8 @@
 //! The console: a page on this machine that shows a cluster, and reads it as any client does.
 //!
 //! `server` admits the requests of the browser. Each is a `Question`, which the module of its view answers in JSON. The
-//! page is in `ctl/console`, where `answers.d.ts` describes the answers. Only the latest state of the members is kept
-//! between questions.
+//! page is in `server/ctl/console`, where `answers.d.ts` describes the answers. Only the latest state of the members is
+//! kept between questions.
 
 mod cluster;
 mod edits;

@@ -1,4 +1,5 @@
-// The questions of the page, each with its fields and its answer. `ctl/src/console/question.rs` is the other side.
+// The questions of the page, each with its fields and its answer. `server/ctl/src/console/question.rs` is the other
+// side.
 //
 // Keys, names and excerpts are escaped as in Go. Times are milliseconds since 1970. Ids are hexadecimal.
 

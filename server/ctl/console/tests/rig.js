@@ -12,7 +12,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
-export const root = fileURLToPath(new URL("../../..", import.meta.url));
+export const root = fileURLToPath(new URL("../../../..", import.meta.url));
 const {
   HOLDFAST = `${root}target/debug/holdfast`,
   HOLDFASTCTL = `${root}target/debug/holdfastctl`,
