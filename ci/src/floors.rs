@@ -58,7 +58,7 @@ fn check_folder(tree: &Tree, folder: &str, floors: Floors) -> Vec<Finding> {
     for (path, code) in tree.code_without_tests(folder) {
         let names: Vec<&str> = path[folder.len()..].trim_end_matches(".rs").split('/').collect();
         let module = names[0];
-        if ["earlier_names", "lib"].contains(&module) {
+        if module == "lib" {
             continue;
         }
         let Some(floor) = floor_of(module) else {

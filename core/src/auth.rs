@@ -231,8 +231,5 @@ impl User {
     }
 }
 
-#[doc(hidden)]
-pub use Principal as Asker;
-
 #[cfg(test)]
 mod tests;

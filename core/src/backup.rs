@@ -204,18 +204,5 @@ impl Restore {
     }
 }
 
-#[deprecated = "use `HistoryChunk`"]
-#[doc(hidden)]
-pub type HistoryPiece = HistoryChunk;
-
-#[deprecated = "use `HistoryRequest`"]
-#[doc(hidden)]
-pub type HistoryAsk = HistoryRequest;
-
-#[deprecated = "use `history_chunk`"]
-pub fn history_piece(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk, Status> {
-    history_chunk(kv, request)
-}
-
 #[cfg(test)]
 mod tests;

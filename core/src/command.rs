@@ -103,10 +103,6 @@ pub enum Action {
     },
 }
 
-#[deprecated = "use `LeaseCheckpoint`"]
-#[doc(hidden)]
-pub type LeaseLeft = LeaseCheckpoint;
-
 /// Numbers on disk. They are never reused. Missing ones are reserved for the corresponding fields of etcd's internal
 /// request.
 mod kind {

@@ -97,10 +97,6 @@ pub struct LeaseRecord {
     pub granted: LogIndex,
 }
 
-#[deprecated = "use `LeaseRecord`"]
-#[doc(hidden)]
-pub type Granted = LeaseRecord;
-
 /// The remaining time of one lease, as the leader records it in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseCheckpoint {

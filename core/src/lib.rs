@@ -162,7 +162,6 @@ pub mod watch;
 pub mod work;
 
 mod byte_queue;
-mod earlier_names;
 mod footprint;
 mod keyset;
 #[cfg(test)]

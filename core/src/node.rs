@@ -493,6 +493,3 @@ impl Node {
         self.config.id()
     }
 }
-
-#[doc(hidden)]
-pub use self::ElectionStatus as Standing;

@@ -484,12 +484,5 @@ fn decode_raft(d: &mut Decoder) -> Result<Message, DecodeError> {
     Ok(m)
 }
 
-#[deprecated = "use `SnapshotChunk`"]
-#[doc(hidden)]
-pub type SnapshotPiece = SnapshotChunk;
-
-#[doc(hidden)]
-pub use {PeerRequest as Question, PeerResponse as Answer};
-
 #[cfg(test)]
 mod tests;

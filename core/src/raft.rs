@@ -29,7 +29,7 @@ use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType, Mes
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
-pub use self::{RaftOutput as Outcome, check::MessageError, check::MessageError as Refused};
+pub use self::check::MessageError;
 use crate::base::{LogIndex, Lsn, MemberId, Term, mix};
 use crate::sizes::Sizes;
 use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};

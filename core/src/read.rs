@@ -335,8 +335,5 @@ impl Reads {
     }
 }
 
-#[doc(hidden)]
-pub use {ReadContext as Here, ReadReply as Answer, ReadResult as Told};
-
 #[cfg(test)]
 mod tests;

@@ -14,9 +14,6 @@ pub use response::{
 };
 
 // A type alias would warn its users, but programs could not import variants through it.
-#[deprecated = "use `AuthResponse`"]
-#[doc(hidden)]
-pub use auth::AuthResponse as AuthAnswer;
 
 use bytes::Bytes;
 

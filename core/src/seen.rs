@@ -170,9 +170,6 @@ impl Window {
     }
 }
 
-#[doc(hidden)]
-pub use AppliedRequests as Seen;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -514,6 +514,3 @@ fn decode_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordRef<'a>, DecodeError>
     }
     Ok(RecordRef { main, sub, key, value, create, version, lease })
 }
-
-#[doc(hidden)]
-pub use {LeaseKeyLoader as Attaching, StateDecoder as Restorer, StateEncoder as SnapshotRun};

@@ -27,9 +27,6 @@ pub async fn run<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send 
     result.await.ok()
 }
 
-#[doc(hidden)]
-pub use lower_priority as stand_back;
-
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {

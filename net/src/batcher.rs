@@ -120,7 +120,6 @@ pub struct Reply {
     caller: oneshot::Sender<Received>,
     batcher: Option<Arc<CallBatcher>>,
     /// The span of a traced request, for the core loop to take.
-    #[doc(hidden)]
     pub span: Option<Box<Span>>,
 }
 
@@ -154,7 +153,6 @@ impl ReplyBatch {
     }
 
     /// Like `push`, for an error with a text of its own: the client lacks a permission, or else space.
-    #[doc(hidden)]
     pub fn push_refusal(&mut self, reply: Reply, status: Status, reason: String) {
         let code =
             if status == Status::PermissionDenied { Code::PermissionDenied } else { Code::ResourceExhausted };

@@ -11,9 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-#[doc(hidden)]
 pub use client::{Client, Traffic};
-#[doc(hidden)]
 pub use connection::Connection;
 pub(crate) use connection::OpenSocket;
 #[cfg(not(madsim))]
@@ -89,7 +87,6 @@ impl ConnectionMemory {
         self.set_share(ClientShare { bytes_max, overdraft_bytes, node_bytes: 0 });
     }
 
-    #[doc(hidden)]
     pub fn set_share(&self, share: ClientShare) {
         self.0.is_used.store(true, Relaxed);
         let measuring_bytes = share.overdraft_bytes.max(MODEST_BYTES) / MEASUREMENTS_PER_OVERDRAFT;
@@ -98,13 +95,11 @@ impl ConnectionMemory {
     }
 
     /// See `Account::set_write_room`.
-    #[doc(hidden)]
     pub fn set_write_room(&self, bytes: Option<u64>) {
         self.with(|account| account.set_write_room(bytes));
     }
 
     /// See `Account::tick`.
-    #[doc(hidden)]
     pub fn tick(&self, now: Instant, patience_ns: u64) {
         self.with(|account| account.tick(now, patience_ns));
     }
@@ -131,19 +126,16 @@ impl ConnectionMemory {
     }
 
     /// How many calls were refused since the last call.
-    #[doc(hidden)]
     pub fn take_refused_count(&self) -> u64 {
         self.0.refused_count.swap(0, Relaxed)
     }
 
     /// The connections that are not being closed.
-    #[doc(hidden)]
     pub fn connections(&self) -> Vec<Connection> {
         lock(&self.0.open).all.values().filter(|connection| !connection.is_closed()).cloned().collect()
     }
 
     /// The clients, beginning with the one that holds most.
-    #[doc(hidden)]
     pub fn clients(&self) -> Vec<Client> {
         let clients = self.with(Account::clients);
         let open = lock(&self.0.open);
@@ -151,7 +143,6 @@ impl ConnectionMemory {
     }
 
     /// Reports what each connection holds in the node. Returns `Account::reclaimable_bytes`.
-    #[doc(hidden)]
     pub fn set_in_node(&self, in_node: &BTreeMap<ConnectionId, InNode>) -> u64 {
         self.with(|account| {
             account.set_in_node(in_node);
@@ -160,14 +151,12 @@ impl ConnectionMemory {
     }
 
     /// See `Account::make_room`.
-    #[doc(hidden)]
     pub fn make_room(&self, wanted_bytes: u64) {
         self.with(|account| account.make_room(wanted_bytes));
     }
 
     /// The node has grown. The writes that it has applied no longer count for their clients, but the allocator can
     /// return their pages only when the requests beside them have ended too.
-    #[doc(hidden)]
     pub fn on_node_growth(&self, bytes: u64) {
         self.watch_process(&self.0.unmeasured_node_bytes, bytes, None);
     }

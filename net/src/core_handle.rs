@@ -8,10 +8,8 @@
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
-#[doc(hidden)]
 pub mod state_questions;
 mod status_reports;
-#[doc(hidden)]
 pub mod usage;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -77,7 +75,6 @@ pub enum Origin {
 
 impl Origin {
     /// The client that shares the node's work with others: a connection, by a hash of its address.
-    #[doc(hidden)]
     pub fn client(self) -> u16 {
         let Origin::Tcp(address) = self else { return u16::from(self == Origin::Unix) };
         WaiterId::of_client(BuildHasherDefault::<DefaultHasher>::new().hash_one(address) as u16, 0).client()
@@ -307,7 +304,6 @@ impl CoreHandle {
     }
 
     /// Like `call_detached`, for any number of requests, which the node receives in the same turn.
-    #[doc(hidden)]
     pub fn call_all_detached(&self, credentials: &Credentials, requests: impl Iterator<Item = Request>) {
         let calls = requests.map(|request| self.detached(credentials.clone(), request));
         // If the core loop is gone, the requests are lost.

@@ -9,13 +9,11 @@
 mod client;
 mod comparison;
 mod dial;
-#[doc(hidden)]
 pub mod frames;
 mod leases;
 mod routes;
 mod send;
 mod snapshot;
-#[doc(hidden)]
 pub mod translation;
 
 use std::collections::BTreeMap;
@@ -25,7 +23,6 @@ use std::time::{Duration, Instant};
 
 pub use client::{Client, Hash, RequestError, is_etcd};
 use comparison::Comparisons;
-#[doc(hidden)]
 pub use comparison::{Leadership, Users};
 use holdfast_core::base::{LogIndex, MemberId};
 use holdfast_core::cluster_version::ClusterVersion;
@@ -33,9 +30,7 @@ use holdfast_core::etcd_peer::may_come_from_etcd;
 use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
 use holdfast_etcd_files::directory::messages::RaftMessage;
-#[doc(hidden)]
 pub use holdfast_etcd_files::directory::remedy_for_version;
-#[doc(hidden)]
 pub use holdfast_etcd_files::directory::{Checked, EARLIEST, messages, supported_version, write};
 pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
 use snapshot::Snapshots;

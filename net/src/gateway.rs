@@ -394,6 +394,3 @@ fn http_code(code: Code) -> StatusCode {
     };
     StatusCode::from_u16(number).expect("a code of HTTP")
 }
-
-#[doc(hidden)]
-pub use self::first_value_bytes as whole_value;

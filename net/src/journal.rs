@@ -62,6 +62,3 @@ impl Journal {
         }
     }
 }
-
-#[doc(hidden)]
-pub use JournalRequest as Ask;

@@ -14,8 +14,6 @@ mod batcher;
 pub mod connection_memory;
 pub mod core_handle;
 #[cfg(not(madsim))]
-mod earlier_names;
-#[cfg(not(madsim))]
 pub mod from_etcd;
 #[cfg(not(madsim))]
 pub mod gateway;
@@ -29,13 +27,9 @@ pub mod readers;
 pub mod request_memory;
 pub mod service;
 #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport traces no calls"))]
-#[doc(hidden)]
 pub mod spans;
 pub mod tokens;
 
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use earlier_names::*;
 pub use holdfast_api::{clock, convert, core_response, equality, go, proto, request_message, tls, wire};
 #[cfg(not(madsim))]
 pub use holdfast_api::{dial, encoded, http_client, private_file};

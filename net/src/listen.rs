@@ -1,6 +1,5 @@
 //! The ports for clients and members. This module has everything that the simulated transport does not need.
 
-#[doc(hidden)]
 pub mod authority;
 mod connection_limit;
 mod cork;
@@ -10,7 +9,6 @@ mod handshakes;
 mod header_block;
 mod http1;
 mod http_router;
-#[doc(hidden)]
 pub mod huffman;
 mod large_response;
 mod listener;
@@ -24,7 +22,6 @@ mod status_text;
 mod turns;
 
 pub use connection_limit::ConnectionLimit;
-#[doc(hidden)]
 pub use http_router::respond_plainly;
 pub use http_router::{HttpRouter, PlainHttp, Response, is_grpc, whole_body};
 pub(crate) use http_router::{clean_path, redirect};
@@ -36,10 +33,4 @@ pub(crate) use long_text::{LongText, LongTexts, copy_text};
 pub use peer::{PROTOCOL_HEADER, serve_peers, serve_waiting_host};
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 pub use socket::{Options, Security, serve};
-#[doc(hidden)]
 pub use stand_in::StandIn;
-
-#[doc(hidden)]
-pub use crate::{
-    from_etcd::is_etcd as is_real_etcd, listen::ConnectionLimit as Room, listen::HttpRouter as Edge,
-};

@@ -34,24 +34,19 @@ use bytes::Bytes;
 #[cfg(not(madsim))]
 pub(crate) use dial::reason;
 pub use dial::{Dial, dial};
-#[doc(hidden)]
 pub use hello::Hello;
 pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 use holdfast_api::proto::holdfast::PeerFrame;
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
-#[doc(hidden)]
 pub use introductions::{Greeting, Introductions, Meeting};
-#[doc(hidden)]
 pub use members::request_members_as;
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
-#[doc(hidden)]
 pub use presence::probe_as;
 pub use presence::{Presence, WaitingHost, probe};
-#[doc(hidden)]
 pub use round_trips::RoundTrips;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 #[cfg(madsim)]
@@ -186,9 +181,7 @@ pub struct Shared {
     /// `None`: no member may run etcd.
     #[cfg(not(madsim))]
     pub etcd: Option<Arc<crate::from_etcd::EtcdPeers>>,
-    #[doc(hidden)]
     pub round_trips: RoundTrips,
-    #[doc(hidden)]
     pub introductions: Introductions,
     /// A permit for each byte of `queue_bytes_max`.
     received_bytes: Arc<Semaphore>,
@@ -281,10 +274,3 @@ impl Shared {
         permit.expect("the semaphore is never closed")
     }
 }
-
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use self::{
-    ConnectionKind as Lane, MemberList as Answered, PeerMetrics as Meters, PeerTimeouts as Patience,
-    PeerTransport as Way, PostResult as Posted, ResponseFrames as Carried, request_members as ask_members,
-};

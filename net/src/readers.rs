@@ -70,7 +70,6 @@ impl Readers {
 
     /// Ends the call of a holder, even if its client is reading. Returns whether it has. The connection is closed only
     /// if the transport keeps the rest, because the client has stopped.
-    #[doc(hidden)]
     pub fn end(&self, holder: Holder) -> bool {
         let Some(reader) = self.get(holder) else { return false };
         let mut reading = lock(&reader.reading);
@@ -85,7 +84,6 @@ impl Readers {
         false
     }
 
-    #[doc(hidden)]
     pub fn connection(&self, holder: Holder) -> Option<Connection> {
         lock(&self.0).get(&holder)?.connection.clone()
     }

@@ -194,14 +194,3 @@ fn origin(_: &Extensions) -> Origin {
 pub(crate) fn mismatched(method: &str, response: &core::Response) -> ! {
     unreachable!("{method} received the response {response:?}")
 }
-
-#[doc(hidden)]
-pub use self::{
-    AuthService as Auth, ClusterService as Cluster, ElectionService as Election, HealthService as Health,
-    JournalService as Journal, KvService as Kv, LeaseService as Lease, LockService as Lock,
-    MaintenanceService as Maintenance, WatchService as Watch,
-};
-
-/// The storage version that this server reported before it could be downgraded.
-#[doc(hidden)]
-pub const STORAGE_VERSION: &str = "3.7.0";

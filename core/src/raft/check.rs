@@ -157,9 +157,6 @@ fn check_append(m: &Message) -> Result<(), MessageError> {
     Ok(())
 }
 
-#[doc(hidden)]
-pub use MessageError as Refused;
-
 #[cfg(test)]
 mod tests {
     use super::*;

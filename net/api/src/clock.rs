@@ -35,7 +35,6 @@ impl WallClock {
 }
 
 /// A time in RFC 3339, in UTC and with milliseconds.
-#[doc(hidden)]
 pub fn time_text(unix_ms: i64) -> String {
     let time = chrono::DateTime::from_timestamp_millis(unix_ms).unwrap_or_default();
     time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true)

@@ -209,7 +209,6 @@ struct DialError {
 }
 
 /// Whether the last address has refused the connection. An earlier one may only lack a route, as `::1` often does.
-#[doc(hidden)]
 pub fn is_refused(error: &io::Error) -> bool {
     let of_dial = error.get_ref().and_then(|error| error.downcast_ref::<DialError>());
     of_dial.map_or(error.kind(), |error| error.last_kind) == io::ErrorKind::ConnectionRefused

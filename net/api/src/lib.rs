@@ -3,7 +3,6 @@
 //! `proto` and `wire` have the messages. `convert` turns a client's request into that of the core, and the core's
 //! response into a message; `request_message` and `core_response` convert in the other direction.
 
-#[doc(hidden)]
 pub mod accounts;
 pub mod clock;
 pub mod convert;
@@ -13,17 +12,14 @@ pub mod dial;
 #[cfg(not(madsim))]
 pub mod encoded;
 pub mod equality;
-#[doc(hidden)]
 pub mod file_owner;
 pub mod go;
 #[cfg(not(madsim))]
 pub mod http_client;
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub mod private_file;
 pub mod proto;
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub mod replacement;
 pub mod request_message;
 pub mod server_info;

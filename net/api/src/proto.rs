@@ -3,7 +3,6 @@
 #![allow(clippy::all, clippy::too_many_lines, unused_qualifications, reason = "generated")]
 
 /// The encoded `FileDescriptorSet` of all packages.
-#[doc(hidden)]
 pub static DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 pub mod authpb {
@@ -23,16 +22,12 @@ pub mod healthpb {
 pub mod holdfast {
     tonic::include_proto!("holdfast");
 
-    #[doc(hidden)]
-    pub use {MembersRequest as MembersQuestion, MembersResponse as MembersAnswer, PeerFrame as Parcel};
-
     pub mod v1 {
         tonic::include_proto!("holdfast.v1");
 
         impl ClientUsage {
             /// Ranks clients. It adds their memory and the bytes of ten seconds, with a kibibyte for a request or a
             /// lease.
-            #[doc(hidden)]
             pub fn weight(&self) -> u128 {
                 let traffic =
                     u128::from(self.received_bytes_per_second) + u128::from(self.sent_bytes_per_second);

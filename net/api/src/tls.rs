@@ -29,11 +29,7 @@ pub use certificate::Names;
 pub use connect::Connector;
 pub use provider::default_provider;
 pub use refusal::with_explained_errors;
-#[doc(hidden)]
 pub use revoked::Revoked;
 pub use settings::{Settings, Version};
 pub use stream::{Remote, Socket, Stream};
 pub use tokio_rustls::{client, rustls, server};
-
-#[doc(hidden)]
-pub use self::PortRole as Door;

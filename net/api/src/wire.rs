@@ -220,7 +220,6 @@ impl Message for WatchResponse {
 
 impl WatchResponse {
     /// Encoded length of the response without its events.
-    #[doc(hidden)]
     pub fn len_without_events(&self) -> usize {
         self.header.as_ref().map_or(0, |header| encoding::message::encoded_len(1, header))
             + int64_len(self.watch_id)
@@ -233,7 +232,6 @@ impl WatchResponse {
 }
 
 /// Encodes an event as a field of a `WatchResponse`.
-#[doc(hidden)]
 pub fn encode_event(event: &Event, buf: &mut impl BufMut) {
     encode_key(11, WireType::LengthDelimited, buf);
     encode_varint(event_body_len(event) as u64, buf);
@@ -241,7 +239,6 @@ pub fn encode_event(event: &Event, buf: &mut impl BufMut) {
 }
 
 /// Encoded length of an event as a field of a `WatchResponse`.
-#[doc(hidden)]
 pub fn event_len(event: &Event) -> usize {
     delimited_len(event_body_len(event))
 }

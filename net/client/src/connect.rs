@@ -225,6 +225,3 @@ impl Service<Uri> for Connector {
         })
     }
 }
-
-#[doc(hidden)]
-pub use CheckedStream as Greeted;

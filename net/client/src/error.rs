@@ -120,9 +120,6 @@ pub enum ConnectError {
     Login(CallError),
 }
 
-#[doc(hidden)]
-pub use is_server_error as is_known;
-
 #[cfg(test)]
 mod tests {
     use super::*;

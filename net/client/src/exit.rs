@@ -57,6 +57,3 @@ impl From<CallError> for Exit {
 }
 
 pub type CommandResult = Result<(), Exit>;
-
-#[doc(hidden)]
-pub use CommandResult as Outcome;

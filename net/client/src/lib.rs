@@ -4,10 +4,8 @@
 
 pub mod connect;
 pub mod discovery;
-mod earlier_names;
 pub mod endpoint;
 pub mod error;
-#[doc(hidden)]
 pub mod exit;
 pub mod keys;
 pub mod lease;
@@ -38,7 +36,6 @@ use tonic::{Request, Response, Status};
 pub use self::endpoint::Endpoint;
 pub use self::error::{CallError, ConnectError};
 use self::pool::Pool;
-#[doc(hidden)]
 pub use self::protection::ChannelError;
 use self::unary::{decode, send};
 
@@ -135,14 +132,12 @@ impl Client {
     }
 
     /// Like `connect`, but a connection that has ended is not replaced. So an endpoint is always the same process.
-    #[doc(hidden)]
     pub async fn without_reconnection(config: Config) -> Result<Client, ConnectError> {
         Client::open(config, false).await
     }
 
     /// Like `connect`, but one endpoint that accepts the login is enough. Others may lack a leader, or belong to
     /// another cluster with another password.
-    #[doc(hidden)]
     pub async fn connect_to_any(config: Config) -> Result<Client, ConnectError> {
         let client = Client::without_login(config, true)?;
         let Err(error) = client.log_in().await else { return Ok(client) };
@@ -434,6 +429,3 @@ impl Client {
         }
     }
 }
-
-#[doc(hidden)]
-pub use LoginMethod as Identity;

@@ -10,7 +10,6 @@ use super::{Client, Config, Endpoint, LoginMethod};
 
 /// How well a connection hides what is sent, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Protection {
     None,
     /// A socket file, whose traffic stays on this machine.
@@ -20,7 +19,6 @@ pub enum Protection {
 
 /// Why there is no connection to an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[doc(hidden)]
 pub enum ChannelError {
     #[error(
         "not contacted, because {endpoint} would receive the password or token without TLS; \
@@ -32,7 +30,6 @@ pub enum ChannelError {
 }
 
 impl Config {
-    #[doc(hidden)]
     pub fn protection(&self, endpoint: &str) -> Protection {
         let Endpoint { address, security, .. } = Endpoint::parse(endpoint);
         match (security, address) {
@@ -44,14 +41,12 @@ impl Config {
     }
 
     /// Whether the user has named this endpoint, or none with more protection.
-    #[doc(hidden)]
     pub fn protects_secrets(&self, endpoint: &str) -> bool {
         let is_named = self.endpoints.iter().any(|named| named == endpoint);
         is_named || self.endpoints.iter().all(|named| self.protection(named) <= self.protection(endpoint))
     }
 
     /// Errors: the user has a password or a token, and this endpoint must not receive it.
-    #[doc(hidden)]
     pub fn check_protection(&self, endpoint: &str) -> Result<(), ChannelError> {
         if self.identity == LoginMethod::Anonymous || self.protects_secrets(endpoint) {
             return Ok(());
@@ -61,7 +56,6 @@ impl Config {
 
     /// The URLs of a member that may be contacted. If there is none, all are returned, so that `check_protection`
     /// reports why the member is missing.
-    #[doc(hidden)]
     pub fn usable_urls<'a>(&self, urls: &'a [String]) -> Vec<&'a String> {
         let usable: Vec<&String> = urls.iter().filter(|url| self.check_protection(url).is_ok()).collect();
         if usable.is_empty() { urls.iter().collect() } else { usable }
@@ -72,7 +66,6 @@ impl Client {
     /// Opens a connection to one endpoint, for calls with this client's token.
     ///
     /// Errors: the endpoint must not receive the token, or why it cannot be reached.
-    #[doc(hidden)]
     pub async fn channel_to(&self, endpoint: &str) -> Result<Channel, ChannelError> {
         self.config.check_protection(endpoint)?;
 

@@ -23,7 +23,6 @@ pub struct QueueEntry {
 }
 
 /// The key of a lease: `prefix`, followed by the lease id in hexadecimal. So each session has one key.
-#[doc(hidden)]
 pub fn entry_key(prefix: &[u8], lease: i64) -> Vec<u8> {
     let sign = if lease < 0 { "-" } else { "" };
     [prefix, format!("{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat()
@@ -140,6 +139,3 @@ impl Client {
         self.range(pb::RangeRequest { key: key.to_vec().into(), ..pb::RangeRequest::default() }).await
     }
 }
-
-#[doc(hidden)]
-pub use QueueEntry as Place;

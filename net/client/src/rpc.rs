@@ -92,13 +92,11 @@ impl Client {
     }
 
     /// Only supported by Holdfast.
-    #[doc(hidden)]
     pub async fn stamps(&self, request: &StampsRequest) -> Result<StampsResponse, CallError> {
         self.unary(Repeat::Safe, "/holdfast.v1.Changes/Stamps", request).await
     }
 
     /// Only supported by Holdfast.
-    #[doc(hidden)]
     pub async fn trail(&self, request: &TrailRequest) -> Result<TrailResponse, CallError> {
         self.unary(Repeat::Safe, "/holdfast.v1.Changes/Trail", request).await
     }

@@ -107,7 +107,6 @@ impl Watcher {
     }
 
     /// Like `next`, but returns the error of the stream itself instead of its text.
-    #[doc(hidden)]
     pub async fn try_next(&mut self) -> Option<Result<WatchUpdate, CallError>> {
         let mut update = WatchUpdate::default();
         while !self.ended {
@@ -147,7 +146,6 @@ impl Watcher {
     }
 
     /// Returns the next response as it is. A broken stream is not opened again.
-    #[doc(hidden)]
     pub async fn receive(&mut self) -> Result<pb::WatchResponse, CallError> {
         if self.stream.is_none() {
             self.stream = Some(self.open().await?);
@@ -224,6 +222,3 @@ impl Watcher {
         })
     }
 }
-
-#[doc(hidden)]
-pub use WatchUpdate as Told;

@@ -13,12 +13,10 @@ mod write;
 mod tests;
 
 pub use check::{CheckError, Checksum, ContentError, check};
-#[doc(hidden)]
 pub use check::{CheckedSnapshot, read_checked};
 pub use history_hash::{HashError, HistoryHash};
 pub(crate) use read::{ClusterRecords, Scope};
 pub use read::{Contents, ReadError, Snapshot};
-#[doc(hidden)]
 pub use records::read_member;
 pub use write::write;
 pub(crate) use write::{Purpose, write_for};

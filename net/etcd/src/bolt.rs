@@ -69,6 +69,3 @@ fn u32_at(bytes: &[u8], offset: usize) -> u32 {
 fn u64_at(bytes: &[u8], offset: usize) -> u64 {
     u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("the slice has eight bytes"))
 }
-
-#[doc(hidden)]
-pub use self::BoltError as Fault;

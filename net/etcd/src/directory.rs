@@ -23,7 +23,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-#[doc(hidden)]
 pub use check::Checked;
 pub use entry::{Rules, UnknownEntry};
 use holdfast_api::go::system::error_text;
@@ -36,7 +35,6 @@ use holdfast_core::state::State;
 use holdfast_core::wal::{Entry, EntryKind, HardState, Identity};
 pub use log::is_segment;
 use prost::Message;
-#[doc(hidden)]
 pub use remedy::remedy_for_version;
 use serde_json::Value;
 use tail::{Summary, Tail};

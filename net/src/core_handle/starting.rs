@@ -12,12 +12,10 @@ const HOLD: Duration = Duration::from_millis(500);
 
 impl CoreHandle {
     /// Sets whether the services only report the state of the member, and refuse other calls.
-    #[doc(hidden)]
     pub fn set_starting(&self, is_starting: bool) {
         self.update_state(|state| state.is_starting = is_starting);
     }
 
-    #[doc(hidden)]
     pub fn is_starting(&self) -> bool {
         self.state().is_starting
     }

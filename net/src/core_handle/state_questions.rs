@@ -68,7 +68,6 @@ impl CoreHandle {
         self.send(Inbound::Batch(Vec::new())).ok();
     }
 
-    #[doc(hidden)]
     pub fn take_state_questions(&self) -> Vec<StateQuestion> {
         std::mem::take(&mut lock(&self.shared.state_questions.waiting))
     }

@@ -17,7 +17,6 @@ struct Report {
 
 impl CoreHandle {
     /// Adds the source of the values for a key.
-    #[doc(hidden)]
     pub fn report_in_status(&self, key: &'static str, values: impl Fn() -> Vec<String> + Send + 'static) {
         self.shared.status_reports.lock().push(Report { key, values: Box::new(values) });
     }

@@ -55,13 +55,11 @@ impl CoreHandle {
         }
     }
 
-    #[doc(hidden)]
     pub fn take_usage_requests(&self) -> Vec<UsageRequest> {
         std::mem::take(&mut lock(&self.shared.usage_requests))
     }
 
     /// Finds the users of some connections with new credentials.
-    #[doc(hidden)]
     pub fn identify_clients(&self, node: &Node) {
         self.connection_memory()
             .identify(|credentials| node.user_of(&self.verify_token(credentials)).to_owned());

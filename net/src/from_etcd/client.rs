@@ -46,7 +46,6 @@ pub struct Client {
 pub struct Hash {
     pub hash: u32,
     pub compact_revision: i64,
-    #[doc(hidden)]
     pub revision: i64,
 }
 

@@ -140,7 +140,6 @@ impl Question {
     }
 }
 
-#[doc(hidden)]
 impl EtcdPeers {
     /// Lets other members compare their users with those of this one, and their keys if these are verified.
     pub fn offer_comparisons(&self, core_handle: &CoreHandle, is_verified: bool) {
@@ -203,7 +202,6 @@ impl EtcdPeers {
     }
 }
 
-#[doc(hidden)]
 impl Client {
     /// The TTL of a lease on etcd's leader. `None`: there is no such lease.
     pub async fn granted_ttl(&mut self, id: LeaseId) -> Result<Option<i64>, RequestError> {
@@ -216,7 +214,6 @@ impl Client {
     }
 }
 
-#[doc(hidden)]
 impl Hash {
     /// The hash of this member at a revision, or at the current one for 0.
     pub async fn of(core_handle: &CoreHandle, revision: i64) -> Result<Hash, Status> {

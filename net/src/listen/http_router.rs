@@ -93,7 +93,6 @@ impl HttpRouter {
     }
 
     /// Returns these services, whose calls may be traced.
-    #[doc(hidden)]
     pub fn with_tracer(self, tracer: Option<Tracer>) -> HttpRouter {
         HttpRouter { tracer: tracer.map(Arc::new), ..self }
     }

@@ -72,7 +72,6 @@ pub async fn request_members(
 }
 
 /// Like `request_members`. Also returns the introduction of that member to `asker`, if it sends one.
-#[doc(hidden)]
 pub async fn request_members_as(
     asker: Option<MemberId>,
     transport: &PeerTransport,

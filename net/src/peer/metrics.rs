@@ -23,7 +23,6 @@ pub struct PeerMetrics {
 
 impl PeerMetrics {
     /// Removes all series about another member. A connection that still exists would add some again.
-    #[doc(hidden)]
     pub fn forget(&self, local: &str, remote: &str) {
         // An error means that there has never been such a series.
         self.active.remove_label_values(&[local, remote]).ok();

@@ -301,7 +301,6 @@ impl Outbox {
     }
 
     /// Whether the other member has answered no new connection in time. Each such silence is returned once.
-    #[doc(hidden)]
     pub fn take_silence(&self) -> bool {
         std::mem::take(&mut self.queue().is_silent)
     }
@@ -342,7 +341,6 @@ impl Outbox {
     }
 
     /// Records a hello of the other member, which shows that an attempt to connect is worthwhile.
-    #[doc(hidden)]
     pub fn on_hello(&self) {
         self.queue().on_answer();
         self.wake();

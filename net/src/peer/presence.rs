@@ -41,7 +41,6 @@ pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence
 }
 
 /// Like `probe`. Also returns the introduction of the host's member to `asker`, if it sends one.
-#[doc(hidden)]
 pub async fn probe_as(
     asker: Option<MemberId>,
     transport: &PeerTransport,
@@ -92,7 +91,6 @@ impl WaitingHost {
     }
 
     /// Like `outdated`, but with the id of the member, so that a late response cannot remove its successor.
-    #[doc(hidden)]
     pub fn lost(name: &str, member_id: MemberId) -> WaitingHost {
         let mut host = WaitingHost::new(name, OUTDATED_KEY, "cannot use its data, and waits for its removal");
         let id = format!("{member_id:x}").parse().expect("it consists of digits");
@@ -101,7 +99,6 @@ impl WaitingHost {
     }
 
     /// A host that requests nothing, because it does not know yet whose data it has. It counts as silent.
-    #[doc(hidden)]
     pub fn damaged(name: &str) -> WaitingHost {
         WaitingHost { refusal: Status::unavailable(format!("{name} has damaged data")) }
     }

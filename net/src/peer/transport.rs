@@ -122,7 +122,6 @@ mod real {
         }
 
         /// Refuses the connections to a peer URL while its flag is set. A proxy would lose its port if it closed it.
-        #[doc(hidden)]
         #[must_use]
         pub fn with_closed_ports(self, closed_ports: BTreeMap<String, Arc<AtomicBool>>) -> PeerTransport {
             PeerTransport { closed_ports, ..self }
@@ -331,13 +330,11 @@ mod simulated {
         }
 
         /// Ends all connections that this member has accepted. Until `resume`, it cannot open any.
-        #[doc(hidden)]
         pub fn interrupt(&self) {
             self.is_interrupted.store(true, Ordering::Relaxed);
             self.accepted.lock().expect("no thread panics while it holds the lock").clear();
         }
 
-        #[doc(hidden)]
         pub fn resume(&self) {
             self.is_interrupted.store(false, Ordering::Relaxed);
         }

@@ -11,6 +11,3 @@ pub mod spec;
 pub mod table;
 pub(crate) mod unknown;
 pub mod usage;
-
-#[doc(hidden)]
-pub use crate::earlier_names::given;

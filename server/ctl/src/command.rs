@@ -34,7 +34,6 @@ mod refresh;
 pub mod revert;
 pub mod role;
 pub mod snapshot;
-#[doc(hidden)]
 pub mod split;
 pub mod top;
 pub mod txn;

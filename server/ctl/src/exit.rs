@@ -14,9 +14,6 @@ pub fn bad_connection(error: ConnectError) -> Exit {
     Exit::new(Code::BadConnection, error)
 }
 
-#[doc(hidden)]
-pub use CommandResult as Outcome;
-
 #[cfg(test)]
 mod tests {
     use holdfast_client::{CallError, Client, Config};

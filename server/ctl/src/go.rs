@@ -3,8 +3,3 @@
 pub(crate) mod csv;
 
 pub use holdfast_api::go::{humanize, json};
-#[doc(hidden)]
-pub use {
-    crate::earlier_names::{duration, number},
-    holdfast_api::go::{quote, system},
-};

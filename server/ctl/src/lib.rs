@@ -5,13 +5,11 @@
 //! `output` prints responses, and `go` formats and parses text like Go. A program is a table of commands, which `main`
 //! runs.
 
-#[doc(hidden)]
 pub mod archive;
 pub mod cli;
 pub mod command;
 pub mod console;
 mod diagnosis;
-mod earlier_names;
 pub mod exit;
 pub mod go;
 pub mod output;

@@ -291,6 +291,3 @@ fn lease_field(out: &mut Lines, name: &str, id: i64) {
 pub fn hex16(id: i64) -> String {
     if id < 0 { format!("-{:015x}", id.unsigned_abs()) } else { format!("{id:016x}") }
 }
-
-#[doc(hidden)]
-pub use {Printable as Answer, print_error_line as tell};

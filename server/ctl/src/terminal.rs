@@ -99,9 +99,6 @@ pub fn progress(done: u64, all: u64) {
     write!(io::stderr(), "\r{done} / {all} [{bar}] {percent}%{end}").ok();
 }
 
-#[doc(hidden)]
-pub use prompt_hidden as ask;
-
 #[cfg(test)]
 mod tests {
     use super::*;

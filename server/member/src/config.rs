@@ -17,7 +17,6 @@ mod command_line;
 mod discovery;
 pub(crate) mod environment;
 mod file;
-#[doc(hidden)]
 pub mod flags;
 mod gates;
 pub mod help;
@@ -31,15 +30,12 @@ mod monitoring;
 pub(crate) mod quotas;
 mod raft;
 pub(crate) mod report;
-#[doc(hidden)]
 pub mod security;
 mod server;
 mod size;
 mod storage;
 mod store;
-#[doc(hidden)]
 pub mod suggest;
-#[doc(hidden)]
 pub mod table;
 pub mod text_file;
 mod traces;
@@ -51,10 +47,8 @@ mod tests;
 
 pub use auth::{AuthSettings, JwtOptions};
 pub use clients::ClientSettings;
-#[doc(hidden)]
 pub use clients::PING_INTERVAL_MIN;
 pub use cluster::{ClusterError, ClusterSettings, ClusterState, MemberUrls, parse_initial_cluster};
-#[doc(hidden)]
 pub use command_line::CLIENT_COMMANDS;
 pub use discovery::{Discovery, Service};
 pub use help::ETCD_VERSION;
@@ -62,7 +56,6 @@ pub use holdfast_core::url::{self, Url};
 pub use listen::ListenUrls;
 pub use logs::{LogFormat, LogLevel, LogOutput, LogSettings, Rotation};
 pub use machine::Machine;
-#[doc(hidden)]
 pub use machine::default_host;
 pub use memory::MemorySettings;
 pub use monitoring::Monitoring;
@@ -220,7 +213,6 @@ fn report_ignored(settings: &Settings, context: &ReadContext<'_>, report: &mut R
 
 /// Calls `reader` with the arguments and the context of this process. Arguments and variables that are not valid
 /// Unicode contain replacement characters.
-#[doc(hidden)]
 pub fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &ReadContext<'_>) -> T) -> T {
     let arguments = std::env::args_os().skip(1).map(|text| text.to_string_lossy().into_owned()).collect();
     let environment: Vec<(String, String)> = std::env::vars_os()

@@ -8,7 +8,6 @@ pub mod checkpoint_writer;
 pub mod durable;
 #[cfg(not(madsim))]
 pub mod from_etcd;
-#[doc(hidden)]
 pub mod ledger_writer;
 pub(crate) mod log_scrubber;
 pub mod log_writer;
@@ -27,7 +26,6 @@ pub mod test_disk;
 #[cfg(test)]
 mod tests;
 #[cfg(not(madsim))]
-#[doc(hidden)]
 pub mod to_etcd;
 pub mod watermark_writer;
 
@@ -58,7 +56,3 @@ pub trait Disk: Clone + Send + 'static {
         self.read(path, offset, len)
     }
 }
-
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use crate::earlier_names::tape;

@@ -1,6 +1,5 @@
 //! What the workers of a member report to its core loop.
 
-use std::convert::Infallible;
 use std::io;
 
 use holdfast_core::base::{LogIndex, Lsn};
@@ -36,16 +35,9 @@ pub enum Event {
     Recalled(Vec<PastRevision>),
     /// The disk has failed. Nothing may be acknowledged after this event.
     DiskFailed(DiskFailure),
-    /// Never sent. It keeps programs compiling that match all events.
-    #[doc(hidden)]
-    Jump(Jump),
     /// The process is shutting down.
     Stop,
 }
-
-/// A type without values.
-#[derive(Debug)]
-pub struct Jump(pub(crate) Infallible);
 
 /// Why a member cannot write its data any more.
 #[derive(Debug, Error)]

@@ -94,10 +94,8 @@ pub struct Endpoints {
     request_timeout: Duration,
 }
 
-#[doc(hidden)]
 pub const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-#[doc(hidden)]
 pub const SCRAPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
 /// One of the checks of `/livez` and `/readyz`.
@@ -397,14 +395,10 @@ fn parameters(query: &str, name: &'static str) -> impl Iterator<Item = String> {
         .map(|(_, value)| value.into_owned())
 }
 
-#[doc(hidden)]
 pub fn health_body(reason: Option<&str>) -> String {
     let healthy = reason.is_none();
     format!(r#"{{"health":"{healthy}","reason":{}}}"#, serde_json::json!(reason.unwrap_or_default()))
 }
-
-#[doc(hidden)]
-pub use HttpResponse as Answer;
 
 #[cfg(test)]
 mod tests;

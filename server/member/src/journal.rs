@@ -225,9 +225,6 @@ impl JournalWriter {
     }
 }
 
-#[doc(hidden)]
-pub use self::{JournalEntry as Line, JournalWriter as Pen, PendingRequest as Remembered};
-
 #[cfg(test)]
 mod tests {
     use holdfast_core::request::{Credentials, Request};

@@ -7,8 +7,6 @@ pub mod check_config;
 pub mod config;
 pub mod disk;
 #[cfg(not(madsim))]
-mod earlier_names;
-#[cfg(not(madsim))]
 pub mod embed;
 pub mod event;
 pub mod host;

@@ -41,8 +41,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
 
-#[doc(hidden)]
-pub use crate::config::{LogFormat, LogLevel, LogOutput, LogSettings};
+use crate::config::{LogFormat, LogLevel, LogOutput, LogSettings};
 
 /// Target of events after which the process ends. `tracing` has no level above error; events with this target are
 /// written with the level `fatal`, and are the only ones that `--log-level=fatal` allows.
@@ -191,6 +190,3 @@ fn is_logged(level: LogLevel, metadata: &Metadata<'_>) -> bool {
     let is_own = target.starts_with("holdfast");
     *metadata.level() <= level.as_tracing() && (is_own || *metadata.level() <= tracing::Level::WARN)
 }
-
-#[doc(hidden)]
-pub use holdfast_api::go::system::error_text as io_text;

@@ -5,7 +5,6 @@ pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
 pub mod core_loop;
-#[doc(hidden)]
 pub mod damage;
 #[cfg(not(madsim))]
 mod etcd_comparison;
@@ -26,6 +25,3 @@ mod timeline;
 mod traced_waits;
 mod usage;
 mod verdict_log;
-
-#[doc(hidden)]
-pub use crate::host::worker;

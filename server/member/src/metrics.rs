@@ -123,7 +123,6 @@ pub struct MetricLabels<'a> {
 
 /// Creates metrics and registers them.
 /// Invariant: the names are constants of this program, valid and unique, so that registration cannot fail.
-#[doc(hidden)]
 pub struct Registrar<'a>(pub &'a Registry);
 
 impl Registrar<'_> {
@@ -267,7 +266,6 @@ fn register_features(registrar: &Registrar<'_>, features: &[(&'static str, &'sta
     }
 }
 
-#[doc(hidden)]
 pub fn scrape(registry: &Registry) -> Vec<u8> {
     let mut text = Vec::with_capacity(64 << 10);
     TextEncoder::new().encode(&registry.gather(), &mut text).expect("writing to memory cannot fail");
@@ -450,9 +448,6 @@ impl StoreMetrics {
         }
     }
 }
-
-#[doc(hidden)]
-pub use MetricLabels as Identity;
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,6 @@ use crate::words::time;
 pub const STYLE: &str = include_str!("lanes.css");
 
 /// Chooses between the wide and the narrow lanes of a page.
-#[doc(hidden)]
 pub const SCREEN_STYLE: &str = include_str!("screen.css");
 
 pub const WIDTH: f64 = 920.0;

@@ -23,7 +23,6 @@ impl Authorities {
         distinct(&all).map(read).collect::<Result<_, _>>().map(Authorities)
     }
 
-    #[doc(hidden)]
     pub fn of(certificates: Vec<Certificate>) -> Authorities {
         Authorities(certificates)
     }

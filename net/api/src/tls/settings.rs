@@ -124,13 +124,6 @@ pub(crate) fn quoted(texts: &[String]) -> String {
     format!("[{}]", each.join(" "))
 }
 
-#[doc(hidden)]
-impl Settings {
-    pub fn asks_for_certificates(&self) -> bool {
-        self.requires_client_certificates()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,7 +33,6 @@ pub enum Checked {
 
 impl EtcdMember {
     /// Returns the error that `read` would, but needs no memory for the keys. etcd may be running.
-    #[doc(hidden)]
     pub fn check(member: &Path, wal: &Path, rules: Rules) -> Result<Checked, Unusable> {
         let transaction = || last_transaction(&File::open(member.join(DATABASE)).ok()?);
         let mut previous = None;

@@ -35,7 +35,6 @@ const DOWNGRADE: &str = "downgrade etcd first, beginning with `etcdctl downgrade
 
 impl Unusable {
     /// What an operator does about it, as a clause. etcd can run meanwhile.
-    #[doc(hidden)]
     pub fn remedy(&self) -> &'static str {
         match self {
             Unusable::Read { error, .. } if error.kind() == ErrorKind::PermissionDenied => {

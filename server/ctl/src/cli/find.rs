@@ -130,9 +130,6 @@ pub fn nearest_flag(path: &Path, name: &str) -> Option<&'static str> {
         .map(|(_, flag)| flag)
 }
 
-#[doc(hidden)]
-pub use FoundCommand as Found;
-
 #[cfg(test)]
 mod tests {
     use super::*;

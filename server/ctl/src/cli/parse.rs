@@ -148,9 +148,6 @@ pub fn bytes(word: &OsStr) -> Vec<u8> {
     word.as_bytes().to_vec()
 }
 
-#[doc(hidden)]
-pub use ARGUMENTS as WORDS;
-
 #[cfg(test)]
 mod tests {
     use super::*;

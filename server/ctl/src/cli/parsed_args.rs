@@ -70,7 +70,6 @@ impl ParsedArgs {
 
     /// The time between two runs of a task. Go's timers expire at once after a negative time, which `get` returns as 0,
     /// although 0 often has another meaning.
-    #[doc(hidden)]
     pub fn interval(&self, flag: Flag<Duration>) -> Duration {
         let typed = self.matches.get_raw(flag.spec.name).and_then(Iterator::last);
         match typed.and_then(|text| duration::parse_ns(&text.to_string_lossy()).ok()) {
@@ -127,7 +126,6 @@ impl ParsedArgs {
     }
 
     /// Errors: one of `flags` is on the command line, although what it needs is not.
-    #[doc(hidden)]
     pub fn refuse_flags(&self, flags: &[FlagSpec], needed: &str) -> Result<(), Exit> {
         match flags.iter().find(|flag| self.is_on_command_line(**flag)) {
             Some(flag) => Err(Exit::arguments(format!("--{} can only be used with {needed}", flag.name))),

@@ -223,9 +223,6 @@ impl AlignedBuffer {
     }
 }
 
-#[doc(hidden)]
-pub use FlushMethod as FlushWay;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -292,6 +292,3 @@ pub(super) fn describe(op: &DiskOp) -> String {
         DiskOp::Remove { file } => format!("remove {file}"),
     }
 }
-
-#[doc(hidden)]
-pub use create_spares as make_spares;

@@ -112,7 +112,6 @@ impl Rescued {
     }
 
     /// Returns the state, whose keys count only up to `Report::revision`.
-    #[doc(hidden)]
     pub fn into_state(self) -> State {
         self.state
     }

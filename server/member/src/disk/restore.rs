@@ -83,7 +83,6 @@ impl RestoreOptions {
     }
 
     /// Like `restore`, for a snapshot that is open.
-    #[doc(hidden)]
     pub async fn restore_file(&self, mut snapshot: File) -> Result<(), Failure> {
         let identity = self.check_target()?;
         if !self.skip_hash_check && !check_hash(&self.snapshot, &mut snapshot)? {
@@ -99,7 +98,6 @@ impl RestoreOptions {
     }
 
     /// Creates the directory from a state, and from the records of its history in their order.
-    #[doc(hidden)]
     pub async fn restore_records(&self, backup: Backup, records: Vec<Record>) -> Result<(), Failure> {
         let identity = self.check_target()?;
         let failed =
@@ -159,7 +157,6 @@ impl RestoreOptions {
 
     /// Raises the revision. Clients may have seen revisions of the old cluster that are later than the snapshot, and
     /// must not confuse them with new ones. Everything before the new revision counts as compacted.
-    #[doc(hidden)]
     pub fn with_raised_revision(&self, backup: Backup) -> Result<Backup, Failure> {
         if self.bump_revision == 0 {
             return Ok(backup);
@@ -231,7 +228,6 @@ pub(super) fn remove_own_segments(wal_dir: &Path) -> Result<(), Refusal> {
 }
 
 /// Whether the directory is missing, or would be empty had etcd used it. The top of a file system has `lost+found`.
-#[doc(hidden)]
 pub fn is_empty_or_missing(path: &Path) -> bool {
     names(path).is_ok_and(|names| names.iter().all(|name| name == "lost+found" || is_set_aside(name)))
 }

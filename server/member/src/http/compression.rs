@@ -13,7 +13,6 @@ use crate::http::{HttpResponse, SCRAPE};
 
 impl HttpResponse {
     /// Encodes metrics as the headers of the request allow. Other responses are unchanged.
-    #[doc(hidden)]
     pub fn encoded_for(mut self, request: &HeaderMap) -> HttpResponse {
         if self.content_type != SCRAPE {
             return self;

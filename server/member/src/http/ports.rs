@@ -318,7 +318,6 @@ pub fn plain_peer_http(endpoints: PeerEndpoints) -> PlainHttp {
 }
 
 /// Converts a response of the endpoints to the type of the HTTP server.
-#[doc(hidden)]
 pub fn response(from: HttpResponse) -> Response {
     let mut response = http::Response::new(whole_body(from.body));
     *response.status_mut() =

@@ -32,8 +32,7 @@ use tracing::{error, info, warn};
 use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
 use crate::disk::Disk;
 use crate::disk::read_ahead::ReadAhead;
-#[doc(hidden)]
-pub use crate::host::Progress;
+use crate::host::Progress;
 use crate::logs::manual::{DAMAGED_FILES, WRONG_LOG};
 use crate::member::run::Host;
 use crate::peers::forced::Responder;

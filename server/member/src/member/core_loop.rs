@@ -24,8 +24,7 @@ use super::memory::MemoryKeeper;
 use super::recovery::RecoveryQueues;
 use crate::disk::log_writer::LogWork;
 use crate::event::DiskFailure;
-#[doc(hidden)]
-pub use crate::event::Event;
+use crate::event::Event;
 use crate::host::{Progress, resident};
 use crate::journal::JournalWriter;
 use crate::logs::{self, event_log};

@@ -426,8 +426,3 @@ mod tests;
 
 #[cfg(all(test, not(madsim)))]
 mod schedules;
-
-#[doc(hidden)]
-pub fn request_timeout(config: &ServerConfig) -> std::time::Duration {
-    config.raft.request_timeout()
-}

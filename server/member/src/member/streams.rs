@@ -8,8 +8,7 @@ use holdfast_net::core_handle::Origin;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use crate::metrics::WatchMetrics;
+use crate::metrics::WatchMetrics;
 
 /// The queue of a stream.
 #[derive(Debug)]

@@ -36,7 +36,6 @@ pub(super) struct ScrapeMetrics {
 }
 
 impl GrpcMetrics {
-    #[doc(hidden)]
     pub fn new(registrar: &Registrar<'_>, extensive: bool) -> GrpcMetrics {
         const CALL: &[&str] = &["grpc_type", "grpc_service", "grpc_method"];
         const RESPONSE: &[&str] = &["grpc_type", "grpc_service", "grpc_method", "grpc_code"];

@@ -28,7 +28,6 @@ pub struct ProcessStats {
 
 impl Metrics {
     /// Adds the number of replacements, which the data directory records beyond the end of a process.
-    #[doc(hidden)]
     pub fn register_replacements(&self, count: u64) {
         let help =
             "The number of members in this data directory that were replaced automatically after damage.";
