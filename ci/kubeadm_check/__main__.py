@@ -13,7 +13,7 @@ from .node import create_bridge
 from .workload import PAUSE_S, Workload
 
 # Both tags name the programs under test. The second makes kubeadm replace the pods, as for a new release.
-TAG = "3.7.4-holdfast.0.1.0"
+TAG = "3.7.4-holdfast.0.2.0"
 NEXT_TAG = "3.7.4-holdfast.0.1.1"
 
 

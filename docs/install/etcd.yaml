@@ -17,7 +17,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: etcd
-      image: REGISTRY/holdfast/etcd:3.7.4-holdfast.0.1.0
+      image: REGISTRY/holdfast/etcd:3.7.4-holdfast.0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd

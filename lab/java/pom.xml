@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast</groupId>
   <artifactId>holdfast-lab</artifactId>
-  <version>0.1.0</version>
+  <version>0.2.0</version>
   <description>An etcd cluster for each test, with faults on demand and a clock that can be turned</description>
   <licenses><license><name>Apache-2.0</name></license></licenses>
   <properties>
