@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 
 pub use self::census::Client;
 use self::holding::Recent;
-pub use self::holding::{Holding, InNode};
+pub use self::holding::{Holding, InNode, MemoryHolder};
 pub use self::turns::Lane;
 use self::turns::{Queues, Turns};
 use crate::base::Instant;
 use crate::boundary::UNREAD_NS;
-use crate::memory::{ClientShare, MODEST_BYTES};
+use crate::memory::{ClientShare, Fraction, MODEST_BYTES};
 
 /// Even the largest client may open this many streams to renew its leases.
 const FREE_RENEWAL_STREAMS: u64 = 8;
@@ -32,6 +32,15 @@ const SLOT_BYTES: u64 = 1 << 10;
 
 /// HTTP/2 remembers so many streams that were refused before their request had ended, each in half a slot.
 const REMEMBERED_COUNT: u64 = 8192;
+
+/// Of the free memory, for large requests. The rest is for their copies, and for other clients.
+const REQUEST_BUDGET: Fraction = Fraction(1, 2);
+/// Of that budget, for any connection. The rest keeps a flood on one connection from refusing the others.
+const OPEN_TO_ALL: Fraction = Fraction(3, 4);
+/// Of what the others have left. Only a connection that stays within this gets more, so each leaves room for the next.
+const LITTLE: Fraction = Fraction(1, 2);
+/// Of the budget, for connections with several large requests. A flood over many connections would fill the rest too.
+const OPEN_TO_SEVERAL: Fraction = Fraction(7, 8);
 
 /// The clients of a member. `W`: what the program knows a waiting call by.
 #[derive(Debug)]
@@ -310,26 +319,24 @@ impl<W> Account<W> {
         self.free_bytes() < bytes && own_bytes > self.scale.modest_bytes.max(self.largest_bytes / 2)
     }
 
-    /// A large request cannot wait: its unread bytes would stop the other calls of its connection. So the last quarter
-    /// of the budget is kept for the connections that hold least. A flood over many connections would fill that too, so
-    /// the last eighth is for those without another large request. A request that is alone always fits.
+    /// A large request cannot wait: its unread bytes would stop the other calls of its connection. So the end of the
+    /// budget is kept for the connections that hold least. A request that is alone always fits.
     fn fits_request(&self, own_bytes: u64, earlier_bytes: u64, coming_bytes: u64) -> bool {
         let budget_bytes = self.request_budget_bytes();
         let held_bytes = self.total.request_bytes;
         let left_by_others = budget_bytes.saturating_sub(held_bytes - own_bytes);
 
-        let holds_little = own_bytes + coming_bytes <= left_by_others / 2;
+        let holds_little = own_bytes + coming_bytes <= LITTLE.of(left_by_others);
         let has_no_other = own_bytes == earlier_bytes;
-        let spares_last_eighth = held_bytes + coming_bytes <= budget_bytes / 8 * 7;
+        let leaves_room_for_single = held_bytes + coming_bytes <= OPEN_TO_SEVERAL.of(budget_bytes);
 
         held_bytes == earlier_bytes
-            || held_bytes + coming_bytes <= budget_bytes / 4 * 3
-            || (holds_little && (has_no_other || spares_last_eighth))
+            || held_bytes + coming_bytes <= OPEN_TO_ALL.of(budget_bytes)
+            || (holds_little && (has_no_other || leaves_room_for_single))
     }
 
-    /// Large requests leave half of the free memory for their copies, and for other clients.
     fn request_budget_bytes(&self) -> u64 {
-        let usable_bytes = self.free_bytes().saturating_add(self.total.request_bytes) / 2;
+        let usable_bytes = REQUEST_BUDGET.of(self.free_bytes().saturating_add(self.total.request_bytes));
         usable_bytes.max(self.share.overdraft_bytes).min(self.request_bytes_max)
     }
 

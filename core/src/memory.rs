@@ -6,48 +6,172 @@
 /// A client that holds no more than this is not refused for the memory of others.
 pub const MODEST_BYTES: u64 = 64 << 10;
 
-/// The parts of a memory limit, in bytes.
+/// Of the limit, like the next ones: for the data. What is left lets a full member serve its clients.
+const DATA: Fraction = Fraction(2, 3);
+/// Given to nobody in advance. Half of it is two overdrafts, and the other half is `UNPLANNED`.
+const RESERVE: Fraction = Fraction(1, 8);
+/// What modest clients may take from the reserve before the largest one is disconnected, and again until it is gone.
+const OVERDRAFT: Fraction = Fraction(1, 32);
+/// Of the overdraft, for small writes. The rest is for the calls and responses of modest clients.
+const WRITE_OVERDRAFT: Fraction = Fraction(1, 2);
+/// For the growth of one turn, and for freed memory that the process has not returned yet.
+const UNPLANNED: Fraction = Fraction(1, 16);
+/// Clients have this much even if the data was written under a higher limit, so that they can delete it.
+const CLIENTS_MIN: Fraction = Fraction(1, 16);
+/// For each part that no alarm stops: users with their roles, the writes in flight, and the log for a follower.
+const BACKLOG: Fraction = Fraction(1, 16);
+/// For each part that drops or delays what does not fit: tokens, the end of the log, and the queues between members.
+const QUEUE: Fraction = Fraction(1, 32);
+
+/// Of the data's room, for the writes in flight. The other members promise the same room.
+const WRITES: Fraction = Fraction(1, 2);
+/// Of the data's share. Leases are limited from here on, so that a client that leaks them causes no alarm.
+const NEARLY_FULL: Fraction = Fraction(90, 100);
+/// Of the data's room, for the leases of one client. The rest is for the keys and leases of the others.
+const LEASES: Fraction = Fraction(1, 4);
+/// Of the room for responses and events. Each kind keeps this much beside the other, so that small ones always fit.
+const KEPT_FOR_SMALL: Fraction = Fraction(1, 16);
+
+/// For the kernel's tables, and for what threads allocate until a closed connection has freed its memory.
+const PROCESS_MARGIN_BYTES: u64 = 8 << 20;
+
+/// From this use of a share on, operators are warned.
+const SHORT_PERCENT: u64 = 80;
+
+/// A memory limit, divided by what a member holds at the moment. Units: bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Shares {
-    /// Two thirds, for the data. What is left lets a full member serve its clients.
+    /// The whole.
+    pub limit_bytes: u64,
+
+    /// The data at which the member raises NOSPACE. Clients do not lower it, but much unexplained memory does.
     pub data_bytes: u64,
-    /// An eighth, which is given to nobody in advance. Half of it serves small clients while a large one gives way. The
-    /// other half is for the growth of one turn, and for freed memory that the process has not returned yet.
-    pub reserve_bytes: u64,
-    /// A sixteenth. Clients have this much even if the data was written under a higher limit, so that they can delete
-    /// it.
-    pub client_bytes_min: u64,
-    /// A sixteenth, for each part that no alarm stops: users with their roles, the writes in flight, and the log for a
-    /// follower that lags.
+    /// The part of that which is free.
+    pub data_room_bytes: u64,
+    /// The writes in flight.
+    pub write_bytes: u64,
+    /// What small writes may take beyond that, so that modest clients get past a flood.
+    pub write_overdraft_bytes: u64,
+    /// New tombstones. This is less than their reserve only if the data was written under a higher limit.
+    pub tombstone_bytes: u64,
+    /// The leases of one client. `None`: they are not limited.
+    pub lease_bytes: Option<u64>,
+
+    /// For each part that no alarm stops.
     pub backlog_bytes: u64,
-    /// A thirty-second, for each part that drops or delays what does not fit: tokens, the end of the log, and the
-    /// queues between members.
+    /// For each part that drops or delays what does not fit.
     pub queue_bytes: u64,
+    /// Simple tokens.
+    pub token_bytes: u64,
+
+    /// What clients share: all that the data, the reserve and the member itself leave.
+    pub client_bytes: u64,
+    /// What they may have of that at this moment.
+    pub clients: ClientShare,
+    /// All watchers.
+    pub watcher_bytes: u64,
+    /// What those of smaller clients may take beyond that.
+    pub watcher_overdraft_bytes: u64,
+    /// Large responses and watch events.
+    pub response_bytes: u64,
+
+    /// Beyond this, the process draws on the reserve.
+    pub unreserved_bytes: u64,
+    /// The most that the member plans to use.
+    pub peak_bytes: u64,
+    /// The resident memory at which clients are disconnected, whatever the account says.
+    pub process_bytes: u64,
+
+    /// The use of `data_bytes`.
+    pub data_percent: u64,
+    /// The use of `client_bytes`.
+    pub client_percent: u64,
+    /// Whether one of the two is nearly used up.
+    pub is_short: bool,
 }
 
 impl Shares {
-    /// Divides a limit.
-    pub fn of(limit_bytes: u64) -> Shares {
+    /// Divides a limit. `floor_bytes`: the least of each share without which a tiny limit would make a member useless.
+    // Each write asks for a few shares, and should not pay for the others.
+    #[inline(always)]
+    pub fn of(limit_bytes: u64, floor_bytes: u64, account: &MemoryAccount) -> Shares {
+        let ProgramMemory { connection_bytes, buffer_bytes, other_bytes, surge_bytes, .. } = account.program;
+        let [reserve_bytes, overdraft_bytes, backlog_bytes, queue_bytes] =
+            [RESERVE, OVERDRAFT, BACKLOG, QUEUE].map(|fraction| fraction.of(limit_bytes));
+        let unreserved_bytes = limit_bytes - reserve_bytes;
+        let peak_bytes = limit_bytes - UNPLANNED.of(limit_bytes);
+
+        // Under a small limit, the last defence begins as soon as the overdraft is used up.
+        let margin_bytes = PROCESS_MARGIN_BYTES.min(reserve_bytes - overdraft_bytes);
+
+        let data_bytes = unreserved_bytes.saturating_sub(queue_bytes + other_bytes).min(DATA.of(limit_bytes));
+        let data_room_bytes = data_bytes.saturating_sub(account.data_bytes());
+        let limits_leases = (NEARLY_FULL.of(data_bytes)..data_bytes).contains(&account.data_bytes());
+
+        let own_bytes = account.used_bytes() - account.client_bytes();
+        let spare_bytes = unreserved_bytes.saturating_sub(own_bytes + account.reserve_bytes);
+        let client_bytes = spare_bytes.max(CLIENTS_MIN.of(limit_bytes));
+        let clients = ClientShare {
+            bytes_max: spare_bytes.saturating_sub(surge_bytes).max(CLIENTS_MIN.of(limit_bytes)),
+            overdraft_bytes: overdraft_bytes.max(floor_bytes),
+            node_bytes: account.watcher_bytes + account.response_bytes,
+        };
+
+        // Buffers come and go, so they take room only from the watchers of the largest client.
+        let left_bytes = client_bytes.saturating_sub(connection_bytes);
+        let passing_bytes = left_bytes.min(buffer_bytes + surge_bytes);
+        let watcher_bytes = left_bytes - passing_bytes;
+
+        let data_percent = 100 * account.data_bytes() / data_bytes.max(1);
+        let client_percent = 100 * account.client_bytes() / client_bytes.max(1);
+
         Shares {
-            data_bytes: limit_bytes / 3 * 2,
-            reserve_bytes: limit_bytes / 8,
-            client_bytes_min: limit_bytes / 16,
-            backlog_bytes: limit_bytes / 16,
-            queue_bytes: limit_bytes / 32,
+            limit_bytes,
+            data_bytes,
+            data_room_bytes,
+            write_bytes: (WRITES.of(data_room_bytes) + queue_bytes).min(backlog_bytes),
+            write_overdraft_bytes: WRITE_OVERDRAFT.of(overdraft_bytes),
+            tombstone_bytes: peak_bytes.saturating_sub(own_bytes).max(floor_bytes),
+            lease_bytes: limits_leases.then_some(LEASES.of(data_room_bytes)),
+            backlog_bytes,
+            queue_bytes,
+            token_bytes: queue_bytes.max(floor_bytes),
+            client_bytes,
+            clients,
+            watcher_bytes,
+            watcher_overdraft_bytes: passing_bytes + 2 * overdraft_bytes,
+            response_bytes: (watcher_bytes.saturating_sub(account.watcher_bytes) + overdraft_bytes)
+                .max(floor_bytes),
+            unreserved_bytes,
+            peak_bytes,
+            process_bytes: peak_bytes.min(limit_bytes - margin_bytes),
+            data_percent,
+            client_percent,
+            is_short: data_percent.max(client_percent) >= SHORT_PERCENT,
         }
     }
 
-    /// What clients may take from the reserve before the largest one is disconnected, and again until it is gone.
-    pub fn overdraft_bytes(&self) -> u64 {
-        self.reserve_bytes / 4
+    /// The shares of a member that holds nothing, from which its settings follow.
+    pub fn at_start(limit_bytes: u64) -> Shares {
+        Shares::of(limit_bytes, 0, &MemoryAccount::default())
+    }
+}
+
+/// A numerator and a denominator.
+#[derive(Clone, Copy)]
+pub(crate) struct Fraction(pub u64, pub u64);
+
+impl Fraction {
+    pub fn of(self, bytes: u64) -> u64 {
+        bytes / self.1 * self.0
     }
 }
 
 /// What clients may have, for the account in `clients`.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientShare {
+    /// For all of them together.
     pub bytes_max: u64,
     /// What modest clients may take beyond that.
     pub overdraft_bytes: u64,
@@ -56,6 +180,7 @@ pub struct ClientShare {
 }
 
 impl ClientShare {
+    /// Of a member without a memory limit.
     pub const UNLIMITED: ClientShare = ClientShare { bytes_max: u64::MAX, overdraft_bytes: 0, node_bytes: 0 };
 }
 
@@ -69,9 +194,9 @@ pub(crate) struct Room {
 impl Room {
     pub const UNLIMITED: Room = Room { bytes: u64::MAX, largest_client_bytes: 0 };
 
-    /// What is left for responses if events have taken so much, or the reverse. There is always some for small ones.
+    /// What is left for responses if events have taken so much, or the reverse.
     pub fn left_by(&self, taken_bytes: u64) -> u64 {
-        self.bytes.saturating_sub(taken_bytes).max(self.bytes / 16)
+        self.bytes.saturating_sub(taken_bytes).max(KEPT_FOR_SMALL.of(self.bytes))
     }
 
     /// The memory to ask of the largest client, for something that has reached this size and does not fit. `None`: no
@@ -121,6 +246,8 @@ pub struct ProgramMemory {
     pub buffer_bytes: u64,
     /// What the process has had for some seconds beyond all other parts of the account.
     pub other_bytes: u64,
+    /// What it has beyond that too, while it draws on the reserve. This may soon be gone, so only clients pay for it.
+    pub surge_bytes: u64,
     /// The most that the program would free by disconnecting one client, or 0 if it cannot disconnect clients.
     pub largest_client_bytes: u64,
 }
@@ -157,49 +284,8 @@ impl MemoryAccount {
         self.key_bytes + self.history_bytes + self.lease_bytes + self.metadata_bytes + self.reserve_bytes
     }
 
-    /// The `data_bytes` at which a member with this limit raises NOSPACE. Clients do not lower it, but much memory that
-    /// nothing explains does.
-    pub fn data_bytes_max(&self, limit_bytes: u64) -> u64 {
-        let shares = Shares::of(limit_bytes);
-        let needed_bytes = shares.reserve_bytes + shares.queue_bytes + self.program.other_bytes;
-        limit_bytes.saturating_sub(needed_bytes).min(shares.data_bytes)
-    }
-
     /// What clients hold: connections, streams, watchers, requests and responses.
     pub fn client_bytes(&self) -> u64 {
         self.program.connection_bytes + self.program.buffer_bytes + self.watcher_bytes + self.response_bytes
     }
-
-    /// What clients share under this limit: all that the data, the reserve and the member itself leave.
-    pub fn client_bytes_max(&self, limit_bytes: u64) -> u64 {
-        let shares = Shares::of(limit_bytes);
-        let own_bytes = self.used_bytes() + self.reserve_bytes - self.client_bytes();
-        limit_bytes.saturating_sub(shares.reserve_bytes + own_bytes).max(shares.client_bytes_min)
-    }
-
-    /// The same with its overdraft, which is at least `floor_bytes`.
-    #[doc(hidden)]
-    pub fn client_share(&self, limit_bytes: u64, floor_bytes: u64) -> ClientShare {
-        ClientShare {
-            bytes_max: self.client_bytes_max(limit_bytes),
-            overdraft_bytes: Shares::of(limit_bytes).overdraft_bytes().max(floor_bytes),
-            node_bytes: self.watcher_bytes + self.response_bytes,
-        }
-    }
-
-    /// The memory that connections and their streams may have under this limit.
-    pub fn connection_bytes_max(&self, limit_bytes: u64) -> u64 {
-        self.client_bytes_max(limit_bytes).saturating_sub(self.watcher_bytes)
-    }
-
-    /// The memory that tombstones can have. It is less than their reserve only if the data was written under a higher
-    /// limit.
-    pub(crate) fn free_bytes(&self, limit_bytes: u64) -> u64 {
-        peak_bytes_max(limit_bytes).saturating_sub(self.used_bytes() - self.client_bytes())
-    }
-}
-
-/// The most memory that a member plans to use.
-pub fn peak_bytes_max(limit_bytes: u64) -> u64 {
-    limit_bytes - Shares::of(limit_bytes).reserve_bytes / 2
 }

@@ -25,6 +25,7 @@ pub use holdfast_api::server_info::ServerInfo;
 use holdfast_core::auth::ROOT;
 use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{StreamOp, WatchResponse};
+use holdfast_core::clients::MemoryHolder;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -35,7 +36,7 @@ use self::status_reports::StatusReports;
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::connection_memory::ConnectionMemory;
-use crate::readers::{Holder, Reader, Readers};
+use crate::readers::{Reader, Readers};
 use crate::request_memory::RequestMemory;
 use crate::spans;
 use crate::tokens::SignedTokens;
@@ -483,12 +484,12 @@ pub struct HeldMemory {
 impl HeldMemory {
     /// Names the client that loses the response if it does not read.
     pub(crate) fn read_by(&self, reader: &Reader) {
-        self.release.shared.readers.add(Holder::Response(self.release.waiter), reader);
+        self.release.shared.readers.add(MemoryHolder::Response(self.release.waiter), reader);
     }
 
     #[cfg(not(madsim))]
     pub(crate) fn reader(&self) -> Option<Reader> {
-        self.release.shared.readers.get(Holder::Response(self.release.waiter))
+        self.release.shared.readers.get(MemoryHolder::Response(self.release.waiter))
     }
 }
 
@@ -500,7 +501,7 @@ struct Release {
 
 impl Drop for Release {
     fn drop(&mut self) {
-        self.shared.readers.remove(Holder::Response(self.waiter));
+        self.shared.readers.remove(MemoryHolder::Response(self.waiter));
         // If the core loop is gone, so is its budget.
         self.shared.inbound.send(Inbound::Abandon { waiter: self.waiter }).ok();
     }
@@ -525,7 +526,7 @@ impl WatchHandle {
 
     /// Names the client that loses the stream if it does not read.
     pub(crate) fn read_by(&self, reader: &Reader) {
-        self.core_handle.readers().add(Holder::Stream(self.stream), reader);
+        self.core_handle.readers().add(MemoryHolder::Stream(self.stream), reader);
     }
 
     /// Returns the next response, or `None` when the core loop is gone.
@@ -541,7 +542,7 @@ impl WatchHandle {
 
 impl Drop for WatchHandle {
     fn drop(&mut self) {
-        self.core_handle.readers().remove(Holder::Stream(self.stream));
+        self.core_handle.readers().remove(MemoryHolder::Stream(self.stream));
         self.send(StreamOp::Close);
     }
 }

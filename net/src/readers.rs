@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use holdfast_core::base::{StreamId, WaiterId};
+use holdfast_core::clients::MemoryHolder;
 use http_body::Frame;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -21,17 +21,9 @@ use crate::connection_memory::{Connection, UNREAD, lock};
 const FRAME_BYTES_MAX: usize = 256 << 10;
 const PIECE_BYTES: usize = 64 << 10;
 
-/// What holds memory of the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Holder {
-    Response(WaiterId),
-    Stream(StreamId),
-}
-
 /// The readers of all holders. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Readers(Arc<Mutex<BTreeMap<Holder, Reader>>>);
+pub struct Readers(Arc<Mutex<BTreeMap<MemoryHolder, Reader>>>);
 
 /// The client of one call. As an extension of the response, it receives the body.
 #[derive(Clone, Debug)]
@@ -53,16 +45,16 @@ struct Reading {
     /// When the transport last took a frame. `None`: it has asked for the next one.
     taken_at: Option<Instant>,
     /// The holder for which the body was dropped.
-    lost: Option<Holder>,
+    lost: Option<MemoryHolder>,
 }
 
 impl Readers {
     /// Ends the call of a holder, unless its client is reading. Returns whether it has. If the holder is named again,
     /// the transport still has its memory, and so its connection is closed.
-    pub fn end_if_unread(&self, holder: Holder) -> bool {
+    pub fn end_if_unread(&self, holder: MemoryHolder) -> bool {
         let Some(reader) = self.get(holder) else { return false };
         // A watcher can resume, so it is not spared for what else its connection receives.
-        let is_response = matches!(holder, Holder::Response(_));
+        let is_response = matches!(holder, MemoryHolder::Response(_));
         let is_queued = is_response && reader.connection.as_ref().is_some_and(Connection::is_busy);
         let is_unread = lock(&reader.reading).is_unread();
         is_unread && !is_queued && self.end(holder)
@@ -70,7 +62,7 @@ impl Readers {
 
     /// Ends the call of a holder, even if its client is reading. Returns whether it has. The connection is closed only
     /// if the transport keeps the rest, because the client has stopped.
-    pub fn end(&self, holder: Holder) -> bool {
+    pub fn end(&self, holder: MemoryHolder) -> bool {
         let Some(reader) = self.get(holder) else { return false };
         let mut reading = lock(&reader.reading);
         if reading.lost.is_none() {
@@ -84,19 +76,19 @@ impl Readers {
         false
     }
 
-    pub fn connection(&self, holder: Holder) -> Option<Connection> {
+    pub fn connection(&self, holder: MemoryHolder) -> Option<Connection> {
         lock(&self.0).get(&holder)?.connection.clone()
     }
 
-    pub(crate) fn add(&self, holder: Holder, reader: &Reader) {
+    pub(crate) fn add(&self, holder: MemoryHolder, reader: &Reader) {
         lock(&self.0).insert(holder, reader.clone());
     }
 
-    pub(crate) fn get(&self, holder: Holder) -> Option<Reader> {
+    pub(crate) fn get(&self, holder: MemoryHolder) -> Option<Reader> {
         lock(&self.0).get(&holder).cloned()
     }
 
-    pub(crate) fn remove(&self, holder: Holder) {
+    pub(crate) fn remove(&self, holder: MemoryHolder) {
         lock(&self.0).remove(&holder);
     }
 }
@@ -110,7 +102,7 @@ impl Reader {
         Reader { connection, is_only_call, reading: Arc::new(Mutex::new(reading)) }
     }
 
-    fn lose(&self, reading: &mut Reading, holder: Holder) {
+    fn lose(&self, reading: &mut Reading, holder: MemoryHolder) {
         reading.lost = Some(holder);
         reading.drop_body();
         self.connection.as_ref().filter(|_| self.is_only_call).map(Connection::close);
@@ -159,11 +151,11 @@ impl Reading {
 }
 
 /// The error that resets a stream of HTTP/2. A status could not follow half a message.
-fn lost(holder: Holder) -> Status {
+fn lost(holder: MemoryHolder) -> Status {
     let mut status =
         Status::unavailable("holdfast: the response was not read, and others have waited for its memory");
     // gRPC clients report this reason as Unavailable. They may also repeat the call, which is safe only for a watch.
-    if matches!(holder, Holder::Stream(_)) {
+    if matches!(holder, MemoryHolder::Stream(_)) {
         status.set_source(Arc::new(h2::Error::from(h2::Reason::REFUSED_STREAM)));
     }
     status

@@ -3,7 +3,7 @@
 use std::ops::AddAssign;
 
 use super::{Kind, Need};
-use crate::base::Instant;
+use crate::base::{Instant, StreamId, WaiterId};
 
 /// For so long, HTTP/2 remembers a stream that it has reset.
 const RECENT_NS: u64 = 5_000_000_000;
@@ -27,6 +27,13 @@ pub struct Holding {
     pub renewal_count: u64,
     /// The open calls and streams, and the unsent frames.
     pub slot_count: u64,
+}
+
+/// What holds memory of the node for a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemoryHolder {
+    Response(WaiterId),
+    Stream(StreamId),
 }
 
 /// What the node has last reported about a connection.

@@ -6,13 +6,13 @@
 use super::Node;
 use super::promises::{AWAITS_HASH, Promise, Promises};
 use crate::admit::Admitted;
-use crate::base::{Instant, KeyRange, StreamId, WaiterId};
-use crate::boundary::FurtherOutput;
-use crate::clients::InNode;
+use crate::base::{Instant, KeyRange};
+use crate::boundary::{FurtherOutput, Limits};
+use crate::clients::{InNode, MemoryHolder};
 use crate::command::{Action, RequestId};
 use crate::footprint::block_bytes;
 use crate::lease::{DEADLINE_BYTES, LEASE_BYTES, LEASE_RESERVE_BYTES};
-use crate::memory::{ClientShare, MemoryAccount, ProgramMemory, Room, Shares};
+use crate::memory::{MemoryAccount, ProgramMemory, Room, Shares};
 use crate::mvcc::{self, Mvcc};
 use crate::quotas::GroupUse;
 use crate::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
@@ -42,6 +42,20 @@ pub(super) enum Refusal {
     OfGroup(Box<GroupUse>),
 }
 
+impl Limits {
+    /// Lowers the limits for the log in memory, so that it fits beside the data under a memory limit.
+    pub fn within_memory(self, limit_bytes: u64) -> Limits {
+        let Shares { queue_bytes, backlog_bytes, .. } = Shares::at_start(limit_bytes);
+        Limits {
+            log_tail_bytes_max: self.log_tail_bytes_max.min(queue_bytes),
+            log_lag_bytes_max: self.log_lag_bytes_max.min(backlog_bytes),
+            // raft-rs needs room for one message to a follower.
+            proposals_bytes_max: self.proposals_bytes_max.min(queue_bytes).max(self.append_bytes_max),
+            ..self
+        }
+    }
+}
+
 impl Node {
     /// The memory of this member, by its use.
     pub fn memory(&self) -> MemoryAccount {
@@ -64,35 +78,41 @@ impl Node {
         account
     }
 
+    /// How the memory limit is divided while the member holds this much. `None`: it has no limit.
+    pub fn shares(&self, account: &MemoryAccount) -> Option<Shares> {
+        Some(Shares::of(self.memory.limit_bytes?, self.sizes.floor_share_bytes.into(), account))
+    }
+
     /// A sum that changes by about as much as the node allocates, frees or moves. It is cheaper than `memory`.
-    #[doc(hidden)]
     pub fn memory_turnover_bytes(&self) -> u64 {
         let State { kv, leases, .. } = &self.machine.state;
         let lease_bytes = leases.len() as u64 * LEASE_RESERVE_BYTES;
         kv.allocated_bytes() + 2 * kv.retired_bytes() + lease_bytes + self.watch.watcher_bytes()
     }
 
-    /// What each watch stream holds.
-    #[doc(hidden)]
-    pub fn stream_memory(&self) -> impl Iterator<Item = (StreamId, InNode)> {
-        self.watch.stream_memory()
-    }
+    /// What each watch stream and each large response holds, and which of them wait. A holder may appear repeatedly.
+    pub fn client_memory(&self) -> impl Iterator<Item = (MemoryHolder, InNode)> {
+        let waiting = InNode { waiting_count: 1, ..InNode::default() };
+        let jobs = &self.requests.reads.jobs;
 
-    /// The memory of each large response that the program holds.
-    #[doc(hidden)]
-    pub fn held_responses(&self) -> impl Iterator<Item = (WaiterId, u64)> {
-        self.requests.reads.jobs.held_responses()
+        let streams =
+            self.watch.stream_memory().chain(self.watch.waiting_streams().map(move |it| (it, waiting)));
+        let held = jobs
+            .held_responses()
+            .map(|(it, response_bytes)| (it, InNode { response_bytes, ..InNode::default() }));
+        let responses = held.chain(jobs.waiters().map(move |it| (it, waiting)));
+
+        let streams = streams.map(|(stream, held)| (MemoryHolder::Stream(stream), held));
+        streams.chain(responses.map(|(waiter, held)| (MemoryHolder::Response(waiter), held)))
     }
 
     /// How long a request may wait while none before it is served.
-    #[doc(hidden)]
     pub fn request_timeout_ns(&self) -> u64 {
         self.config.request_timeout_ns()
     }
 
     /// The open writes that each member may have before the leader refuses any. `None`: writes cannot be committed, so
     /// they should not wait for each other, but get their errors in time.
-    #[doc(hidden)]
     pub fn write_room_bytes(&self) -> Option<u64> {
         let voter_count = self.consensus.conf().voters.len().max(1) as u64;
         let expects_leader =
@@ -101,38 +121,19 @@ impl Node {
         can_commit.then_some(self.config.limits.proposals_bytes_max / voter_count)
     }
 
-    /// The reads that wait for their turn or for memory.
-    #[doc(hidden)]
-    pub fn waiting_reads(&self) -> impl Iterator<Item = WaiterId> {
-        self.requests.reads.jobs.waiters()
-    }
-
-    /// The stream of each watcher that waits for memory.
-    #[doc(hidden)]
-    pub fn waiting_streams(&self) -> impl Iterator<Item = StreamId> {
-        self.watch.waiting_streams()
-    }
-
     /// Tells each part how much memory the others leave it in this turn.
     pub(super) fn divide_memory(&mut self, now: Instant) {
         self.end_promises(now);
         let Some(limit_bytes) = self.memory.limit_bytes else { return };
-        let shares = Shares::of(limit_bytes);
-        let floor_bytes = self.sizes.floor_share_bytes.into();
         let account = self.memory();
-        self.machine.quota.data_bytes_max = Some(account.data_bytes_max(limit_bytes));
-        self.requests.authentication.tokens.limit(shares.queue_bytes.max(floor_bytes));
+        let shares = Shares::of(limit_bytes, self.sizes.floor_share_bytes.into(), &account);
 
-        let ProgramMemory { connection_bytes, buffer_bytes, largest_client_bytes, .. } = account.program;
-        let ClientShare { bytes_max, overdraft_bytes, .. } = account.client_share(limit_bytes, 0);
-        let left_bytes = bytes_max.saturating_sub(connection_bytes);
+        self.machine.quota.data_bytes_max = Some(shares.data_bytes);
+        self.requests.authentication.tokens.limit(shares.token_bytes);
+        self.watch.limit_watchers(shares.watcher_bytes, shares.watcher_overdraft_bytes);
 
-        // Buffers come and go, so they take room only from the watchers of the largest client.
-        let passing_bytes = buffer_bytes.min(left_bytes);
-        self.watch.limit_watchers(left_bytes - passing_bytes, passing_bytes + 2 * overdraft_bytes);
-
-        let spare_bytes = left_bytes.saturating_sub(buffer_bytes + account.watcher_bytes) + overdraft_bytes;
-        let room = Room { bytes: spare_bytes.max(floor_bytes), largest_client_bytes };
+        let room =
+            Room { bytes: shares.response_bytes, largest_client_bytes: account.program.largest_client_bytes };
         let jobs = &mut self.requests.reads.jobs;
         jobs.set_room(room, self.watch.event_bytes());
         self.watch.set_room(room, jobs.allocated_bytes());
@@ -197,7 +198,11 @@ impl Node {
         } else {
             // Only the end of the replay shows how much room there is, so little is admitted until then.
             let promised_bytes = self.memory.promises.total_bytes();
-            check_promise(growth.added_bytes(), promised_bytes, Shares::of(limit_bytes).queue_bytes / 2)?;
+            check_promise(
+                growth.added_bytes(),
+                promised_bytes,
+                Shares::at_start(limit_bytes).queue_bytes / 2,
+            )?;
             growth.added_bytes()
         };
         if bytes > 0 {
@@ -263,12 +268,13 @@ impl<'a> Growth<'a> {
         let store = &node.machine.state.kv;
         let promised_bytes = node.memory.promises.total_bytes();
         let floor_bytes = u64::from(node.sizes.floor_share_bytes);
+        let shares = Shares::of(limit_bytes, floor_bytes, &account);
 
-        let shares = Shares::of(limit_bytes);
-        let room_bytes = account.data_bytes_max(limit_bytes).saturating_sub(account.data_bytes());
+        let room_bytes = shares.data_room_bytes;
         if self.data_bytes > 0 && self.data_bytes >= room_bytes {
             return Err(Refusal::Full);
         }
+
         // No alarm stops changes of users. A few always fit, so that an operator can make them during NOSPACE.
         let metadata_bytes_max =
             (account.metadata_bytes + room_bytes / (1 + METADATA_COPIES)).min(shares.backlog_bytes);
@@ -276,15 +282,14 @@ impl<'a> Growth<'a> {
         if self.metadata_bytes > metadata_room_bytes || self.copied_bytes > room_bytes + floor_bytes {
             return Err(Refusal::OfRequest(Status::NoSpace));
         }
+
         let added_bytes = self.added_bytes();
-        // The other members promise the same room, and without a leader all promises pile up.
-        let in_flight_bytes_max = (room_bytes / 2 + shares.queue_bytes).min(shares.backlog_bytes);
         let is_small = added_bytes <= node.sizes.floor_write_bytes.into();
-        let overdraft_bytes = if is_small { shares.overdraft_bytes() / 2 } else { 0 };
-        check_promise(added_bytes, promised_bytes, in_flight_bytes_max + overdraft_bytes)?;
+        let overdraft_bytes = if is_small { shares.write_overdraft_bytes } else { 0 };
+        check_promise(added_bytes, promised_bytes, shares.write_bytes + overdraft_bytes)?;
 
         // Only data that was written under a higher limit lacks its reserve. It has to be deleted in parts.
-        let free_bytes = account.free_bytes(limit_bytes).max(floor_bytes);
+        let free_bytes = shares.tombstone_bytes;
         if self.deletions.is_empty() || store.tombstone_bytes() <= free_bytes {
             return Ok(added_bytes);
         }

@@ -1,14 +1,9 @@
 //! The simulated transport has no flow control, so it takes every response at once, and no client loses one.
 
-use holdfast_core::base::{StreamId, WaiterId};
+use holdfast_core::clients::MemoryHolder;
 use tonic::Extensions;
 
 use crate::connection_memory::Connection;
-
-pub enum Holder {
-    Response(WaiterId),
-    Stream(StreamId),
-}
 
 #[derive(Debug, Default)]
 pub struct Readers(());
@@ -17,21 +12,21 @@ pub struct Readers(());
 pub(crate) struct Reader;
 
 impl Readers {
-    pub fn end_if_unread(&self, _: Holder) -> bool {
+    pub fn end_if_unread(&self, _: MemoryHolder) -> bool {
         false
     }
 
-    pub fn end(&self, _: Holder) -> bool {
+    pub fn end(&self, _: MemoryHolder) -> bool {
         false
     }
 
-    pub fn connection(&self, _: Holder) -> Option<Connection> {
+    pub fn connection(&self, _: MemoryHolder) -> Option<Connection> {
         None
     }
 
-    pub(crate) fn add(&self, _: Holder, _: &Reader) {}
+    pub(crate) fn add(&self, _: MemoryHolder, _: &Reader) {}
 
-    pub(crate) fn remove(&self, _: Holder) {}
+    pub(crate) fn remove(&self, _: MemoryHolder) {}
 }
 
 impl Reader {

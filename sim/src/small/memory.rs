@@ -2,7 +2,6 @@
 //! modest clients are served. Source: docs/operate/memory.md.
 
 use holdfast_core::boundary::UNREAD_NS;
-use holdfast_core::memory::Shares;
 use holdfast_core::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::sizes::Sizes;
 use holdfast_core::{Request, Response, Status};
@@ -54,15 +53,12 @@ pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
     setup.options.memory_limit_bytes = Some(limit_bytes);
     setup.sizes = scaled_sizes();
 
-    let Shares { queue_bytes, backlog_bytes, .. } = Shares::of(limit_bytes);
     let limits = &mut setup.config.limits;
-    limits.log_tail_bytes_max = queue_bytes;
-    limits.log_lag_bytes_max = backlog_bytes;
-    limits.proposals_bytes_max = queue_bytes;
     limits.append_bytes_max = 16 << 10;
     limits.checkpoint_piece_bytes_max = 16 << 10;
     limits.watch_credit_bytes = 32 << 10;
     limits.work_max = WORK_MAX;
+    *limits = limits.clone().within_memory(limit_bytes);
 }
 
 fn configure(member: &mut Member, rng: &mut Rng) {
@@ -366,7 +362,6 @@ fn await_events(
 /// The leaking client gets much of what clients share, and is then refused. A new client is not.
 fn leak_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
     const BATCH_COUNT: u64 = 100;
-    let limit_bytes = cluster.members[site.m].setup.options.memory_limit_bytes.expect("each member has one");
     let leaker = cluster.watch(site.m, "unused/", MS);
 
     while cluster.watchers[leaker].refused_count == 0 && cluster.watchers[leaker].state == WatcherState::Open
@@ -376,7 +371,7 @@ fn leak_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
     }
 
     let account = cluster.node(site.m).memory();
-    let shared_bytes = account.client_bytes_max(limit_bytes);
+    let shared_bytes = cluster.node(site.m).shares(&account).expect("each member has a limit").client_bytes;
     require!(
         "refusal",
         "memory-watchers-get-their-share",

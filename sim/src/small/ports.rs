@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::clients::{Account, Answer, ConnectionId, Decision, Grant, InNode, Kind, Need, Scale};
+use holdfast_core::clients::{
+    Account, Answer, ConnectionId, Decision, Grant, InNode, Kind, MemoryHolder, Need, Scale,
+};
 use holdfast_core::memory::ProgramMemory;
 use holdfast_core::{FurtherInput, Instant, Status};
 
@@ -73,37 +75,28 @@ impl Cluster {
     /// Tells the account and the node what the other one holds. `wanted_bytes`: what the node has asked for.
     pub(super) fn update_account(&mut self, m: usize, wanted_bytes: Option<u64>) {
         let member = &mut self.members[m];
-        let limit_bytes = member.setup.options.memory_limit_bytes;
-        let (Some(ports), Some(driver), Some(limit_bytes)) =
-            (&mut member.ports, &mut member.driver, limit_bytes)
-        else {
-            return;
-        };
+        let (Some(ports), Some(driver)) = (&mut member.ports, &mut member.driver) else { return };
 
         let node = &mut driver.node;
-        let waiting = InNode { waiting_count: 1, ..InNode::default() };
         let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
-        for (stream, held) in node.stream_memory().chain(node.waiting_streams().map(|it| (it, waiting))) {
-            let id = ports.connection_of(FIRST_WATCHING_CLIENT + stream.0);
+        for (holder, held) in node.client_memory() {
+            let (client, reading_ns) = match holder {
+                MemoryHolder::Stream(it) => {
+                    (FIRST_WATCHING_CLIENT + it.0, self.watchers[it.0 as usize].reading_ns)
+                }
+                MemoryHolder::Response(it) => (it.client().into(), self.calls.list[number_of(it)].reading_ns),
+            };
+            let id = ports.connection_of(client);
             *in_node.entry(id).or_default() += held;
-            if self.watchers[stream.0 as usize].reading_ns != NEVER {
-                ports.account.on_sent(id);
-            }
-        }
-        let responses = node
-            .held_responses()
-            .map(|(it, response_bytes)| (it, InNode { response_bytes, ..InNode::default() }));
-        for (waiter, held) in responses.chain(node.waiting_reads().map(|it| (it, waiting))) {
-            let id = ports.connection_of(waiter.client().into());
-            *in_node.entry(id).or_default() += held;
-            if self.calls.list[number_of(waiter)].reading_ns != NEVER {
+            if reading_ns != NEVER {
                 ports.account.on_sent(id);
             }
         }
 
+        let shares = node.shares(&node.memory()).expect("only a member with a limit has ports");
         let account = &mut ports.account;
         account.set_in_node(&in_node);
-        account.set_share(node.memory().client_share(limit_bytes, 0));
+        account.set_share(shares.clients);
         account.set_write_room(node.write_room_bytes());
         match wanted_bytes {
             Some(bytes) => account.make_room(bytes),

@@ -4,6 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use holdfast_core::base::KeyRange;
+use holdfast_core::memory::Shares;
 use holdfast_core::mvcc::RecordRef;
 use holdfast_core::{Instant, Node};
 
@@ -134,7 +135,9 @@ fn record_space(now_ns: u64, node: &Node, plan: &MemberPlan, views: &mut MemberV
     let account = node.memory();
     let memory = MemoryView {
         data_bytes: account.data_bytes(),
-        data_bytes_max: plan.memory_limit_bytes.map(|limit_bytes| account.data_bytes_max(limit_bytes)),
+        data_bytes_max: plan
+            .memory_limit_bytes
+            .map(|limit_bytes| Shares::of(limit_bytes, 0, &account).data_bytes),
         used_bytes: account.used_bytes(),
         limit_bytes: plan.memory_limit_bytes,
     };

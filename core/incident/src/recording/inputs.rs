@@ -176,7 +176,7 @@ impl Codec for FurtherInput {
             FurtherInput::MemoryLimit(bytes) => bytes.put(e.u8(8)),
             FurtherInput::ProgramMemory(memory) => {
                 e.u8(24).u64(memory.connection_bytes).u64(memory.buffer_bytes).u64(memory.other_bytes);
-                memory.largest_client_bytes.put(e)
+                memory.largest_client_bytes.put(e.u64(memory.surge_bytes))
             }
             FurtherInput::FreeSpace { retention_ns } => retention_ns.put(e.u8(10)),
             FurtherInput::ReadsCheckpoints => e.0.extend_from_slice(&[11]),
@@ -215,12 +215,13 @@ impl Codec for FurtherInput {
             6 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members))),
             7 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data))),
             8 => Codec::get(d).map(FurtherInput::MemoryLimit),
-            kind @ (9 | 24) => {
+            24 => {
                 let mut memory = ProgramMemory::default();
                 memory.connection_bytes = d.u64()?;
                 memory.buffer_bytes = d.u64()?;
-                memory.other_bytes = if kind == 9 { Codec::get(d)? } else { d.u64()? };
-                memory.largest_client_bytes = if kind == 9 { 0 } else { Codec::get(d)? };
+                memory.other_bytes = d.u64()?;
+                memory.surge_bytes = d.u64()?;
+                memory.largest_client_bytes = Codec::get(d)?;
                 Ok(FurtherInput::ProgramMemory(memory))
             }
             10 => Ok(FurtherInput::FreeSpace { retention_ns: Codec::get(d)? }),

@@ -213,7 +213,7 @@ fn client_has_two_large_responses_at_a_time_unless_it_reads_none() {
     world.node.set_sizes(Sizes { floor_unsent_bytes: 1, ..Sizes::default() });
     world.send_lists(0..10);
     assert_eq!(
-        (world.node.response_memory().held_bytes, world.node.waiting_reads().count()),
+        (world.node.response_memory().held_bytes, world.node.requests.reads.jobs.waiters().count()),
         (2 * LIST_BYTES, 8)
     );
 

@@ -100,7 +100,8 @@ impl MemorySettings {
 
     /// The memory for the messages that wait to be sent to one member, and for those that wait for the node.
     pub(crate) fn peer_queue_bytes(&self) -> usize {
-        usize::try_from(self.shares().queue_bytes.max(PEER_QUEUE_BYTES_MIN)).unwrap_or(usize::MAX)
+        let shares = Shares::at_start(self.limit_bytes().unwrap_or(u64::MAX));
+        usize::try_from(shares.queue_bytes.max(PEER_QUEUE_BYTES_MIN)).unwrap_or(usize::MAX)
     }
 
     /// The quota with which the data fits into the memory.
@@ -113,23 +114,12 @@ impl MemorySettings {
 
     /// How much data fits into the memory.
     pub fn fitting_bytes(&self) -> Option<u64> {
-        self.limit_bytes().map(|limit_bytes| Shares::of(limit_bytes).data_bytes)
+        self.limit_bytes().map(|limit_bytes| Shares::at_start(limit_bytes).data_bytes)
     }
 
     /// Lowers the limits for the log in memory, so that it fits beside the data.
     pub fn fit_log(&self, limits: Limits) -> Limits {
-        let Shares { queue_bytes, backlog_bytes, .. } = self.shares();
-        Limits {
-            log_tail_bytes_max: limits.log_tail_bytes_max.min(queue_bytes),
-            log_lag_bytes_max: limits.log_lag_bytes_max.min(backlog_bytes),
-            // raft-rs needs room for one message to a follower.
-            proposals_bytes_max: limits.proposals_bytes_max.min(queue_bytes).max(limits.append_bytes_max),
-            ..limits
-        }
-    }
-
-    fn shares(&self) -> Shares {
-        Shares::of(self.limit_bytes().unwrap_or(u64::MAX))
+        limits.within_memory(self.limit_bytes().unwrap_or(u64::MAX))
     }
 }
 

@@ -9,17 +9,17 @@ use bytes::Bytes;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{FurtherInput, FurtherOutput};
 use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::memory::{ClientShare, MemoryAccount, Shares, peak_bytes_max};
+use holdfast_core::clients::MemoryHolder;
+use holdfast_core::memory::{ClientShare, MemoryAccount, ProgramMemory, Shares};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;
-use holdfast_net::readers::Holder;
 use tracing::{info, warn};
 
 use super::observed_node::ObservedNode;
 use super::quotas::Quotas;
 use super::restraints::Restraints;
 use super::usage::take_census;
-use crate::config::{MemorySettings, ServerConfig};
+use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::host::resident;
 use crate::metrics::Metrics;
@@ -32,10 +32,6 @@ const CENSUS_INTERVAL_NS: u64 = 1_000_000_000;
 const STEP_BYTES: u64 = 256 << 10;
 /// Memory that nothing explains counts once it has lasted so long. Freed memory is returned within this time.
 const LASTING_NS: u64 = 3_000_000_000;
-/// Even a tiny limit has room for the largest request.
-const OVERDRAFT_BYTES_MIN: u64 = 2 << 20;
-/// From this use of a share on, memory is short.
-const SHORT_PERCENT: u64 = 80;
 /// A disconnection frees memory at once, but operators hear of it for this long.
 const DISCONNECTION_REPORT_NS: u64 = 60_000_000_000;
 
@@ -43,7 +39,8 @@ type ReadFile = Box<dyn Fn(&str, u64, u64) -> io::Result<Bytes> + Send>;
 
 /// The core loop's part in the account of memory.
 pub(super) struct MemoryKeeper {
-    settings: MemorySettings,
+    /// The shares that depend on the limit alone. Without a limit, they are endless.
+    fixed: Shares,
     core_handle: CoreHandle,
     metrics: Metrics,
     read_file: ReadFile,
@@ -60,15 +57,6 @@ pub(super) struct MemoryKeeper {
     disconnected_at: Option<Instant>,
     quotas: Option<Quotas>,
     pub restraints: Restraints,
-}
-
-/// What the process has beyond the account.
-#[derive(Default)]
-struct Excess {
-    /// The least of the last seconds. Only that may raise an alarm.
-    lasting_bytes: u64,
-    /// What clients cannot have: all of it, once the process draws on the reserve.
-    pressing_bytes: u64,
 }
 
 /// The last count of what each client holds.
@@ -89,14 +77,14 @@ impl MemoryKeeper {
         disk: impl Disk,
     ) -> io::Result<MemoryKeeper> {
         let settings = config.memory;
-        if let Some(limit_bytes) = settings.limit_bytes().filter(|bytes| *bytes >= resident::LIMIT_BYTES_MIN)
-        {
-            core_handle.connection_memory().limit_process(process_bytes_max(limit_bytes), resident::exceeds);
+        let fixed = Shares::at_start(settings.limit_bytes().unwrap_or(u64::MAX));
+        if settings.limit_bytes() >= Some(resident::LIMIT_BYTES_MIN) {
+            core_handle.connection_memory().limit_process(fixed.process_bytes, resident::exceeds);
         }
         core_handle.request_memory().limit(settings.request_bytes());
         core_handle.connection_memory().set_share(ClientShare::UNLIMITED);
         Ok(MemoryKeeper {
-            settings,
+            fixed,
             core_handle: core_handle.clone(),
             metrics: metrics.clone(),
             read_file: Box::new(move |path, offset, len| disk.read(path, offset, len)),
@@ -126,10 +114,10 @@ impl MemoryKeeper {
                     "freed-bytes" = freed_bytes,
                     "compacting, because the store is nearly full (--auto-free-space)"
                 ),
-                FurtherOutput::UnreadResponse(waiter) => self.end_if_unread(Holder::Response(waiter)),
-                FurtherOutput::UnreadStream(stream) => self.end_if_unread(Holder::Stream(stream)),
+                FurtherOutput::UnreadResponse(waiter) => self.end_if_unread(MemoryHolder::Response(waiter)),
+                FurtherOutput::UnreadStream(stream) => self.end_if_unread(MemoryHolder::Stream(stream)),
                 FurtherOutput::ObstructingResponse(waiter) => {
-                    self.on_ended(self.core_handle.readers().end(Holder::Response(waiter)).into());
+                    self.on_ended(self.core_handle.readers().end(MemoryHolder::Response(waiter)).into());
                 }
                 FurtherOutput::MemoryWanted(bytes) => {
                     self.census.largest_client_bytes = take_census(node, &self.core_handle);
@@ -150,7 +138,7 @@ impl MemoryKeeper {
         }
 
         // A burst must not outrun the updates.
-        let burst_bytes = Shares::of(self.settings.limit_bytes().unwrap_or(u64::MAX)).overdraft_bytes() / 2;
+        let burst_bytes = self.fixed.write_overdraft_bytes;
         let is_burst = turnover_bytes.abs_diff(self.turnover_bytes) >= burst_bytes;
         #[cfg(not(madsim))]
         if is_burst && node.state().kv.is_compacting() {
@@ -169,7 +157,7 @@ impl MemoryKeeper {
         self.restraints.serve_operators(now, node, &self.core_handle);
     }
 
-    fn end_if_unread(&self, holder: Holder) {
+    fn end_if_unread(&self, holder: MemoryHolder) {
         self.on_ended(self.core_handle.readers().end_if_unread(holder).into());
     }
 
@@ -190,38 +178,26 @@ impl MemoryKeeper {
         account.program.connection_bytes = connections.connection_bytes();
         account.program.buffer_bytes =
             connections.buffer_bytes() + self.core_handle.request_memory().held_bytes();
-        let excess = self.measure_excess(now, account.used_bytes());
-        account.program.other_bytes = excess.lasting_bytes;
-        self.metrics.memory.set_account(&account, self.settings.limit_bytes());
+        self.measure_excess(now, &mut account);
+        let shares = node.shares(&account);
+        self.metrics.memory.set_account(&account, shares.as_ref());
 
         self.core_handle.identify_clients(node);
-        self.restraints.update(
-            now,
-            node,
-            &self.core_handle,
-            self.settings.limit_bytes().map(|bytes| account.data_bytes_max(bytes)),
-        );
+        self.restraints.update(now, node, &self.core_handle, shares.and_then(|shares| shares.lease_bytes));
         self.quotas.iter_mut().for_each(|quotas| quotas.update(now, node, &self.metrics));
 
-        let Some(limit_bytes) = self.settings.limit_bytes() else { return };
-        let mut pressed = account;
-        pressed.program.other_bytes = excess.pressing_bytes;
-        self.limit_clients(now, node, &pressed, limit_bytes);
+        let Some(shares) = shares else { return };
+        self.limit_clients(now, node, account.client_bytes(), shares.clients);
 
         let mut program = account.program;
-        program.buffer_bytes += excess.pressing_bytes - excess.lasting_bytes;
         program.largest_client_bytes = self.census.largest_client_bytes;
-        let changed_bytes = program.connection_bytes.abs_diff(known.connection_bytes)
-            + program.buffer_bytes.abs_diff(known.buffer_bytes)
-            + program.other_bytes.abs_diff(known.other_bytes)
-            + program.largest_client_bytes.abs_diff(known.largest_client_bytes);
-        if changed_bytes >= STEP_BYTES {
+        if difference_bytes(&program, &known) >= STEP_BYTES {
             node.pass(FurtherInput::ProgramMemory(program));
         }
 
         let has_disconnected =
             self.disconnected_at.is_some_and(|at| now.since_ns(at) < DISCONNECTION_REPORT_NS);
-        let shortage = shortage(&account, limit_bytes, has_disconnected);
+        let shortage = shortage(&account, &shares, has_disconnected);
         if let Some(detail) = shortage.as_ref().filter(|_| !self.is_short) {
             warn!(detail, "memory is short");
         }
@@ -230,16 +206,7 @@ impl MemoryKeeper {
     }
 
     /// Tells the account what the clients may have, and what each of them holds in the node.
-    fn limit_clients(
-        &mut self,
-        now: Instant,
-        node: &ObservedNode,
-        account: &MemoryAccount,
-        limit_bytes: u64,
-    ) {
-        let share = account.client_share(limit_bytes, OVERDRAFT_BYTES_MIN);
-        let client_bytes = account.client_bytes();
-
+    fn limit_clients(&mut self, now: Instant, node: &ObservedNode, client_bytes: u64, share: ClientShare) {
         let has_changed = client_bytes.abs_diff(self.census.client_bytes) >= share.overdraft_bytes / 2;
         let is_due = client_bytes > share.bytes_max / 2 && now.since_ns(self.census.at) >= CENSUS_INTERVAL_NS;
         if has_changed || is_due {
@@ -257,62 +224,52 @@ impl MemoryKeeper {
         self.metrics.memory.refused.inc_by(connections.take_refused_count());
     }
 
-    fn measure_excess(&mut self, now: Instant, counted_bytes: u64) -> Excess {
-        let limit_bytes = self.settings.limit_bytes().unwrap_or(u64::MAX);
+    /// Adds what the process has beyond the account.
+    fn measure_excess(&mut self, now: Instant, account: &mut MemoryAccount) {
+        let Shares { limit_bytes, unreserved_bytes, .. } = self.fixed;
         if limit_bytes < resident::LIMIT_BYTES_MIN {
-            return Excess::default();
+            return;
         }
-
-        let reserve_bytes = Shares::of(limit_bytes).reserve_bytes;
-        let Some(resident_bytes) = resident::bytes_trimmed_to(limit_bytes - reserve_bytes) else {
-            return Excess::default();
-        };
-        let excess_bytes = resident_bytes.saturating_sub(counted_bytes);
+        let Some(resident_bytes) = resident::bytes_trimmed_to(unreserved_bytes) else { return };
+        let excess_bytes = resident_bytes.saturating_sub(account.used_bytes());
 
         // What the start has freed has not lasted yet.
-        self.excesses.push_back((
-            now,
-            if self.excesses.is_empty() { excess_bytes.min(reserve_bytes) } else { excess_bytes },
-        ));
+        let bytes_max = if self.excesses.is_empty() { limit_bytes - unreserved_bytes } else { u64::MAX };
+        self.excesses.push_back((now, excess_bytes.min(bytes_max)));
         while self.excesses.get(1).is_some_and(|(at, _)| now.since_ns(*at) >= LASTING_NS) {
             self.excesses.pop_front();
         }
 
         let lasting_bytes = self.excesses.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
-        let is_pressing = resident_bytes > limit_bytes - reserve_bytes;
-        Excess { lasting_bytes, pressing_bytes: if is_pressing { excess_bytes } else { lasting_bytes } }
+        account.program.other_bytes = lasting_bytes;
+        if resident_bytes > unreserved_bytes {
+            account.program.surge_bytes = excess_bytes - lasting_bytes;
+        }
     }
 }
 
-/// The resident memory at which clients are disconnected, whatever the account says. Under a small limit, that is as
-/// soon as their overdraft is used up.
-fn process_bytes_max(limit_bytes: u64) -> u64 {
-    /// For the kernel's tables, and for what threads allocate until a closed connection has freed its memory.
-    const MARGIN_BYTES: u64 = 8 << 20;
-
-    let shares = Shares::of(limit_bytes);
-    let margin_bytes = MARGIN_BYTES.min(shares.reserve_bytes - shares.overdraft_bytes());
-    peak_bytes_max(limit_bytes).min(limit_bytes - margin_bytes)
+fn difference_bytes(one: &ProgramMemory, other: &ProgramMemory) -> u64 {
+    one.connection_bytes.abs_diff(other.connection_bytes)
+        + (one.buffer_bytes + one.surge_bytes).abs_diff(other.buffer_bytes + other.surge_bytes)
+        + one.other_bytes.abs_diff(other.other_bytes)
+        + one.largest_client_bytes.abs_diff(other.largest_client_bytes)
 }
 
 /// Which share of the limit is nearly used, and the parts with at least 1 % of the limit. `None`: no share is.
-fn shortage(account: &MemoryAccount, limit_bytes: u64, has_disconnected: bool) -> Option<String> {
-    let percent = |bytes: u64, bytes_max: u64| 100 * bytes / bytes_max.max(1);
-    let of_data = percent(account.data_bytes(), account.data_bytes_max(limit_bytes));
-    let of_clients = percent(account.client_bytes(), account.client_bytes_max(limit_bytes));
-    let (percent, share) = (of_data, "data").max((of_clients, "clients"));
-    if percent < SHORT_PERCENT {
+fn shortage(account: &MemoryAccount, shares: &Shares, has_disconnected: bool) -> Option<String> {
+    let Shares { limit_bytes, data_percent, client_percent, is_short, .. } = *shares;
+    if !is_short {
         return has_disconnected.then(|| {
-            format!("{of_clients} % of its memory for clients, but ran out of it in the last minute")
+            format!("{client_percent} % of its memory for clients, but ran out of it in the last minute")
         });
     }
+
     let mut parts: Vec<_> = account.parts().filter(|(_, bytes)| *bytes >= limit_bytes / 100).collect();
     parts.sort_by_key(|(_, bytes)| Reverse(*bytes));
     let parts: Vec<_> =
         parts.iter().map(|(name, bytes)| format!("{name} {}", humanize::bytes(*bytes))).collect();
-    Some(format!(
-        "{percent} % of its memory for {share} (limit {}: {})",
-        humanize::bytes(limit_bytes),
-        parts.join(", ")
-    ))
+
+    let (percent, share) = (data_percent, "data").max((client_percent, "clients"));
+    let limit = humanize::bytes(limit_bytes);
+    Some(format!("{percent} % of its memory for {share} (limit {limit}: {})", parts.join(", ")))
 }

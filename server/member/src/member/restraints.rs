@@ -10,8 +10,6 @@ use super::blocks::{self, Blocks};
 use super::lease_owners::LeaseOwners;
 use super::usage;
 
-/// Leases are data. From this use of the data's share on, they are refused to the clients that hold most.
-const SHORT_PERCENT: u64 = 90;
 /// About the memory of a lease with its reserve.
 const LEASE_BYTES: u64 = 512;
 const SWEPT_PER_UPDATE: usize = 1000;
@@ -72,21 +70,11 @@ impl Restraints {
         }
     }
 
-    pub fn update(
-        &mut self,
-        now: Instant,
-        node: &Node,
-        core_handle: &CoreHandle,
-        data_bytes_max: Option<u64>,
-    ) {
+    pub fn update(&mut self, now: Instant, node: &Node, core_handle: &CoreHandle, lease_bytes: Option<u64>) {
         self.blocks.expire(now);
         self.lease_owners.sweep(&node.state().leases, SWEPT_PER_UPDATE);
 
-        // A client's leases may take a quarter of the room that is left.
-        let data_bytes = node.memory().data_bytes();
-        let is_short = |bytes_max: &u64| (bytes_max / 100 * SHORT_PERCENT..*bytes_max).contains(&data_bytes);
-        self.leases_max =
-            data_bytes_max.filter(is_short).map(|bytes_max| (bytes_max - data_bytes) / 4 / LEASE_BYTES);
+        self.leases_max = lease_bytes.map(|bytes| bytes / LEASE_BYTES);
         if self.leases_max.is_some() && now.since_ns(self.closed_noted_at) >= CLOSED_INTERVAL_NS {
             self.note_closed(now, core_handle);
         }

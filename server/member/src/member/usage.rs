@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, GroupUsage};
 use holdfast_core::Node;
-use holdfast_core::clients::{ConnectionId, InNode};
+use holdfast_core::clients::{ConnectionId, InNode, MemoryHolder};
 use holdfast_core::quotas::GroupUse;
 use holdfast_net::connection_memory::{Client, Connection, Traffic};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::core_handle::usage::TrafficSample;
-use holdfast_net::readers::Holder;
 
 use super::lease_owners::LeaseOwners;
 
@@ -21,26 +20,22 @@ const DELAYED_PERCENT_MIN: u32 = 25;
 
 /// Tells the account what each connection holds in the node. Returns the most that a disconnection would free.
 pub(super) fn take_census(node: &Node, core_handle: &CoreHandle) -> u64 {
-    let waiting = InNode { waiting_count: 1, ..InNode::default() };
-    let streams = node.stream_memory().chain(node.waiting_streams().map(|stream| (stream, waiting)));
-    let streams = streams.map(|(stream, held)| (Holder::Stream(stream), held));
-    let responses = node.held_responses().map(|(waiter, response_bytes)| {
-        (Holder::Response(waiter), InNode { response_bytes, ..InNode::default() })
-    });
-
-    let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
-    for (holder, held) in streams.chain(responses) {
-        if let Some(connection) = core_handle.readers().connection(holder) {
-            *in_node.entry(connection.id()).or_default() += held;
-        }
-    }
-
-    // A read that waits has no reader yet.
     let connections = core_handle.connection_memory().connections();
     let by_client: HashMap<u16, ConnectionId> =
         connections.iter().map(|connection| (connection.origin().client(), connection.id())).collect();
-    for id in node.waiting_reads().filter_map(|waiter| by_client.get(&waiter.client())) {
-        *in_node.entry(*id).or_default() += waiting;
+
+    let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
+    for (holder, held) in node.client_memory() {
+        let id = match holder {
+            // A read that waits has no reader yet.
+            MemoryHolder::Response(waiter) if held.waiting_count > 0 => {
+                by_client.get(&waiter.client()).copied()
+            }
+            _ => core_handle.readers().connection(holder).map(|connection| connection.id()),
+        };
+        if let Some(id) = id {
+            *in_node.entry(id).or_default() += held;
+        }
     }
     core_handle.connection_memory().set_in_node(&in_node)
 }

@@ -1,6 +1,6 @@
 //! Metrics of the memory of a member, and of the budget for its clients.
 
-use holdfast_core::memory::MemoryAccount;
+use holdfast_core::memory::{MemoryAccount, Shares};
 use holdfast_core::node::Node;
 use holdfast_net::request_memory::RequestMemory;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntGauge, Opts};
@@ -91,15 +91,15 @@ impl MemoryMetrics {
         }
     }
 
-    pub(crate) fn set_account(&self, account: &MemoryAccount, limit_bytes: Option<u64>) {
+    pub(crate) fn set_account(&self, account: &MemoryAccount, shares: Option<&Shares>) {
         for (part, bytes) in account.parts() {
             self.parts.with_label_values(&[part]).set(bytes as f64);
         }
-        self.limit_bytes.set(limit_bytes.unwrap_or(0) as f64);
+        self.limit_bytes.set(shares.map_or(0, |shares| shares.limit_bytes) as f64);
         self.client_bytes.set(account.client_bytes() as f64);
-        self.client_limit_bytes.set(limit_bytes.map_or(0, |bytes| account.client_bytes_max(bytes)) as f64);
+        self.client_limit_bytes.set(shares.map_or(0, |shares| shares.client_bytes) as f64);
         self.data_bytes.set(account.data_bytes() as f64);
-        self.data_limit_bytes.set(limit_bytes.map_or(0, |bytes| account.data_bytes_max(bytes)) as f64);
+        self.data_limit_bytes.set(shares.map_or(0, |shares| shares.data_bytes) as f64);
     }
 
     pub fn set(&self, node: &Node, requests: &RequestMemory) {

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Effect, Input};
-use holdfast_core::memory::peak_bytes_max;
+use holdfast_core::memory::Shares;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 
@@ -203,7 +203,7 @@ fn check_memory(after: &After<'_>) -> Verdict {
     let Some(own_limit_bytes) = after.plan.memory_limit_bytes else { return Ok(()) };
     let account = after.turn.node.memory();
     if own_limit_bytes >= REAL_LIMIT_BYTES {
-        let bytes_max = peak_bytes_max(own_limit_bytes);
+        let bytes_max = Shares::at_start(own_limit_bytes).peak_bytes;
         require!(
             "memory",
             "account-within-limit",
