@@ -71,7 +71,7 @@ pub use crate::trust::{MajorityRuns, Remains, Report};
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
 #[doc(hidden)]
 pub use disk_race::LogProgress;
-pub use figures::{DISK_STALLED, ElectionStatus, Gauges, Queues};
+pub use figures::{ElectionStatus, Gauges, Queues};
 pub use integrity::IntegrityChecks;
 pub(crate) use open::resume;
 pub use open::{Boot, BootError, Config, Start};

@@ -4,11 +4,13 @@
 
 mod auth;
 mod backup;
+mod concern;
 mod response;
 
 pub use auth::{AuthRequest, AuthResponse, Credentials, Identity, Permission, PermissionKind, Secret};
 pub(crate) use auth::{PASSWORD_BYTES_MAX, given_hash};
 pub use backup::{Backup, HistoryChunk, HistoryRequest};
+pub use concern::Concern;
 pub use response::{
     DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, StatusResponse, TxnResponse,
 };

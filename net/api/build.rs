@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "kv.proto",
     "lock.proto",
     "peer.proto",
+    "report.proto",
     "rpc.proto",
     "usage.proto",
 ];

@@ -9,17 +9,15 @@ pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
 pub mod state_questions;
-mod status_reports;
 pub mod usage;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use holdfast_api::equality::Equality;
 use holdfast_api::proto::holdfast::v1::ClientsResponse;
 pub use holdfast_api::server_info::ServerInfo;
 use holdfast_core::auth::ROOT;
@@ -32,10 +30,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::gate::Gate;
 use self::lease_witness::LeaseWitness;
-use self::status_reports::StatusReports;
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::connection_memory::ConnectionMemory;
+use crate::host_facts::HostFacts;
 use crate::readers::{Reader, Readers};
 use crate::request_memory::RequestMemory;
 use crate::spans;
@@ -95,7 +93,6 @@ pub(crate) struct ServiceState {
     pub(crate) closing: bool,
     /// Whether the member may not serve its data yet.
     pub(crate) is_starting: bool,
-    equality: Option<Equality>,
 }
 
 /// Sends requests to the core loop; clones share its queue.
@@ -125,9 +122,7 @@ struct Shared {
     request_memory: RequestMemory,
     connection_memory: ConnectionMemory,
     readers: Readers,
-    /// What the memory is used for, while it is short.
-    memory_shortage: Mutex<Option<String>>,
-    status_reports: StatusReports,
+    host_facts: Mutex<HostFacts>,
     usage_requests: Mutex<Vec<usage::UsageRequest>>,
     state_questions: state_questions::StateQuestions,
 }
@@ -159,8 +154,7 @@ impl CoreHandle {
             request_memory,
             connection_memory,
             readers: Readers::default(),
-            memory_shortage: Mutex::default(),
-            status_reports: StatusReports::default(),
+            host_facts: Mutex::default(),
             usage_requests: Mutex::default(),
             state_questions: Default::default(),
         };
@@ -221,13 +215,9 @@ impl CoreHandle {
         &self.shared.readers
     }
 
-    /// Records a text about the use of the memory for responses to Status. `None`: the memory is not short.
-    pub fn set_memory_shortage(&self, text: Option<String>) {
-        *self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock") = text;
-    }
-
-    pub(crate) fn memory_shortage(&self) -> Option<String> {
-        self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock").clone()
+    /// What the member reports in addition to the status of the node.
+    pub fn host_facts(&self) -> MutexGuard<'_, HostFacts> {
+        self.shared.host_facts.lock().expect("no thread panics while it holds the lock")
     }
 
     /// Replaces a signed token with its user. An invalid token is passed on unchanged, and the node refuses it.
@@ -389,15 +379,6 @@ impl CoreHandle {
 
     pub fn is_learner(&self) -> bool {
         self.state().is_learner
-    }
-
-    /// Records how the data compares with that of etcd. `None`: the member does not follow etcd.
-    pub fn set_equality(&self, equality: Option<Equality>) {
-        self.shared.state.lock().expect("no thread panics while it holds the lock").equality = equality;
-    }
-
-    pub fn equality(&self) -> Option<Equality> {
-        self.state().equality
     }
 
     /// Records that the member is about to stop. Streams that would never end (watches, keep-alives) then end with

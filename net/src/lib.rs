@@ -18,6 +18,7 @@ pub mod from_etcd;
 #[cfg(not(madsim))]
 pub mod gateway;
 pub mod headers;
+pub mod host_facts;
 pub mod journal;
 #[cfg_attr(madsim, path = "listen/simulated.rs")]
 pub mod listen;

@@ -22,6 +22,8 @@ mod lock;
 mod maintenance;
 mod range_stream;
 mod refusal;
+#[cfg(not(madsim))]
+mod report;
 mod session;
 #[cfg(not(madsim))]
 mod usage;
@@ -43,7 +45,6 @@ pub use election::ElectionService;
 pub use health::HealthService;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
-pub use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::request as core;
 pub use journal::JournalService;
 pub use kv::KvService;
@@ -54,6 +55,8 @@ pub use refusal::all_refusals;
 pub(crate) use refusal::refusal;
 #[cfg(not(madsim))]
 pub(crate) use refusal::with_grpc_go_text;
+#[cfg(not(madsim))]
+pub(crate) use report::ReportsService;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 #[cfg(not(madsim))]

@@ -228,7 +228,9 @@ pub fn response(result: &Result<Response, Status>) -> String {
         | Response::MemberPromote { members, .. } => format!("{} members", members.len()),
         Response::AlarmList { alarms, .. } => format!("{} alarms", alarms.len()),
         Response::Status(status) if status.errors.is_empty() => "no errors".to_owned(),
-        Response::Status(status) => status.errors.join("; "),
+        Response::Status(status) => {
+            status.errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+        }
         Response::Auth { answer, .. } => in_words(answer),
         Response::Compact { .. } | Response::LeaseRevoke { .. } | Response::MoveLeader => "ok".to_owned(),
         other => in_words(other),

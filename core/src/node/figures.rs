@@ -9,8 +9,7 @@ use super::log_repair::LogRepair;
 use crate::base::{Instant, MemberId, StreamId, WaiterId};
 use crate::cluster_version::ClusterVersion;
 use crate::read::MemoryUse;
-use crate::request::StatusResponse;
-use crate::status::Status;
+use crate::request::{Concern, StatusResponse};
 use crate::work::TurnWork;
 
 /// The state of a member in numbers, for metrics.
@@ -86,26 +85,23 @@ pub struct Queues {
 /// out.
 pub(super) const EMPTY_BYTES: u64 = 4096;
 
-/// The error that Status reports while the disk does not complete writes.
-pub const DISK_STALLED: &str = "the disk does not return a write of the log: it is full, slow or broken";
-
 impl Node {
     /// The Status response of the Maintenance service.
     pub(super) fn status(&self) -> StatusResponse {
         let mut errors = Vec::new();
         if self.consensus.leader().is_none() {
-            errors.push(Status::NoLeader.text().to_owned());
+            errors.push(Concern::NoLeader);
         }
         if self.consensus.is_stalled() {
-            errors.push(DISK_STALLED.to_owned());
+            errors.push(Concern::DiskStalled);
         }
-        errors.extend(self.etcd_move.problem().map(str::to_owned));
+        errors.extend(self.etcd_move.problem().map(Concern::DiffersFromEtcd));
         errors.extend(self.trust_problems());
-        errors.extend(self.log_repair.map(LogRepair::problem));
-        // etcd lists each alarm in the text format of protobuf.
+        errors.extend(self.log_repair.map(LogRepair::problem).map(Concern::DamagedLog));
         for (member, alarm) in &self.machine.state.alarms {
-            errors.push(format!("memberID:{member} alarm:{}", alarm.name()));
+            errors.push(Concern::Alarm(*member, *alarm));
         }
+
         StatusResponse {
             header: self.machine.state.header(),
             db_size_bytes: (EMPTY_BYTES + self.machine.db_size_bytes()) as i64,
@@ -116,6 +112,7 @@ impl Node {
             is_learner: self.view().is_learner(),
             db_size_quota_bytes: self.config.admit.quota_bytes.unwrap_or(0) as i64,
             errors,
+            state_version: self.machine.state.version,
             cluster_version: self.machine.state.versions.cluster,
             downgrade: self.machine.state.versions.downgrade,
         }

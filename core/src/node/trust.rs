@@ -10,6 +10,7 @@ use crate::boundary::{FORCED_OUT, OUTDATED_DATA};
 use crate::introduction::{Introduction, Objection};
 use crate::members::Member;
 use crate::recover::Loss;
+use crate::request::Concern;
 use crate::trust::{MajorityRuns, Own, Report, Trust};
 use crate::verdict::{Grounds, Reason, Remedy, Verdict};
 
@@ -157,13 +158,19 @@ impl Node {
     }
 
     /// The errors that Status reports: what this member waits for, and the members that it refuses.
-    pub(super) fn trust_problems(&self) -> impl Iterator<Item = String> {
+    pub(super) fn trust_problems(&self) -> impl Iterator<Item = Concern> {
         let grounds = self.verdict().grounds().filter(|_| matches!(self.verdict(), Verdict::Wait(_)));
         // The verdict is that of the last tick, and a leader may have been elected since.
         let grounds = grounds.filter(|_| self.is_in_doubt() || self.consensus.leader().is_none());
 
-        let refused = self.trust.refused(self.own()).map(|refused| refused.to_string());
-        grounds.map(Grounds::to_string).into_iter().chain(refused)
+        let wait = grounds.map(|Grounds { reason, next_step }| Concern::Waits {
+            reason: reason.to_string(),
+            next_step: next_step.to_string(),
+            is_in_doubt: matches!(reason, Reason::Doubt { .. } | Reason::AloneInDoubt { .. }),
+        });
+
+        let refused = self.trust.refused(self.own()).map(|it| Concern::RefusesMember(it.to_string()));
+        wait.into_iter().chain(refused)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{AuthResponse, Backup, HistoryChunk};
+use super::{AuthResponse, Backup, Concern, HistoryChunk};
 use crate::base::{Alarm, Header, KeyValue, LeaseId, MemberId};
 use crate::cluster_version::ClusterVersion;
 use crate::members::Member;
@@ -83,8 +83,10 @@ pub struct StatusResponse {
     pub is_learner: bool,
     /// Its quota; 0 if it has none.
     pub db_size_quota_bytes: i64,
-    /// What needs attention: a missing leader, a stalled disk, and alarms.
-    pub errors: Vec<String>,
+    /// What needs attention.
+    pub errors: Vec<Concern>,
+    /// The state version that the member has applied.
+    pub state_version: u32,
     /// The version at which the cluster operates.
     pub cluster_version: ClusterVersion,
     /// Target of the current downgrade.

@@ -1,7 +1,4 @@
 //! A verdict in words. The log, the exit line, the status and `holdfastctl cluster` all show these.
-//!
-//! Tools recognize the errors of a status by their beginnings, "this member waits for" and "this member refuses", and
-//! a doubt by "may lack acknowledged writes".
 
 use std::fmt::{self, Display, Formatter};
 

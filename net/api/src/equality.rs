@@ -1,9 +1,7 @@
-//! What a member that follows etcd reports about its data, in a header of the response to Status.
+//! What a member that follows etcd reports about its data, until the takeover.
 
-use std::fmt;
-
-/// The name of the header. A member sends it only until the takeover.
-pub const HEADER: &str = "holdfast-follows-etcd";
+use crate::proto::holdfast::v1::EtcdEquality;
+use crate::proto::holdfast::v1::etcd_equality::Kind;
 
 /// The result of the comparisons with etcd since the member has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,27 +18,25 @@ pub enum Equality {
     Deferred,
 }
 
-impl Equality {
-    pub fn parse(text: &str) -> Equality {
-        let equal = || {
-            let (seconds, writes) = text.strip_prefix("equal ")?.split_once(' ')?;
-            Some(Equality::Equal { seconds: seconds.parse().ok()?, writes: writes.parse().ok()? })
-        };
-        match text {
-            "deferred" => Equality::Deferred,
-            "different" => Equality::Different,
-            _ => equal().unwrap_or(Equality::Unknown),
+impl From<EtcdEquality> for Equality {
+    fn from(message: EtcdEquality) -> Equality {
+        match message.kind() {
+            Kind::Unknown => Equality::Unknown,
+            Kind::Equal => Equality::Equal { seconds: message.seconds, writes: message.writes },
+            Kind::Different => Equality::Different,
+            Kind::Deferred => Equality::Deferred,
         }
     }
 }
 
-impl fmt::Display for Equality {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Equality::Unknown => f.write_str("unknown"),
-            Equality::Deferred => f.write_str("deferred"),
-            Equality::Equal { seconds, writes } => write!(f, "equal {seconds} {writes}"),
-            Equality::Different => f.write_str("different"),
-        }
+impl From<Equality> for EtcdEquality {
+    fn from(equality: Equality) -> EtcdEquality {
+        let (kind, seconds, writes) = match equality {
+            Equality::Unknown => (Kind::Unknown, 0, 0),
+            Equality::Equal { seconds, writes } => (Kind::Equal, seconds, writes),
+            Equality::Different => (Kind::Different, 0, 0),
+            Equality::Deferred => (Kind::Deferred, 0, 0),
+        };
+        EtcdEquality { kind: kind.into(), seconds, writes }
     }
 }

@@ -3,42 +3,30 @@
 use holdfast_core::base::{ClusterId, MemberId};
 
 use crate::clock::WallClock;
+use crate::proto::holdfast::v1::Vacancy;
 
 /// Key in the metadata of a status response, with the release of Holdfast. The fields of the response are those of
 /// etcd, so tools recognize the server by this key.
 pub const VERSION_KEY: &str = "holdfast-version";
 
-/// Key in the metadata of a status response while the memory of the member is short, with a text about its use.
-pub const MEMORY_KEY: &str = "holdfast-memory";
-
-/// Key in the metadata of a status response, once for each file with certificates that the member uses. The value is
-/// when the first of them expires, in seconds since 1970, a space, and the flag for such a file.
-pub const CERTIFICATE_KEY: &str = "holdfast-certificate";
-
-/// Key in the metadata of a status response while the disk of the log is slow, with the mean time of a flush in ms.
-pub const SLOW_FLUSH_KEY: &str = "holdfast-slow-flush";
-
-/// Key in the metadata of a status response, with a hash of the rules in `--quotas-file`.
-pub const QUOTA_RULES_KEY: &str = "holdfast-quota-rules";
-
-/// Key in the metadata of a status response, with a sentence about each problem of these rules. Any user may read it,
-/// so it names no prefix.
-pub const QUOTA_PROBLEM_KEY: &str = "holdfast-quota-problem";
-
-/// How the errors in a status begin that name what the member waits for.
-pub const WAITS_FOR: &str = "this member waits for ";
-
 /// The error in the status of a member that has not published its name in this run.
 pub const NOT_SERVING: &str =
     "this member waits for a majority to confirm its start, and serves no keys until then";
 
-/// The error with which a host refuses a request for its status while it runs no member.
-pub const BEING_REPLACED: &str =
-    "its data directory is damaged, and it waits for a majority of the members to replace it";
-
-/// The same error if the host has no data, or data that the others have refused.
-pub const NOT_ADMITTED: &str =
-    "it has no usable data, and waits for the other hosts of --members-file to admit a new member";
+impl Vacancy {
+    /// The error with which the host refuses requests for its status and its health.
+    pub fn text(self) -> &'static str {
+        match self {
+            Vacancy::None => "it runs no member",
+            Vacancy::BeingReplaced => {
+                "its data directory is damaged, and it waits for a majority of the members to replace it"
+            }
+            Vacancy::NotAdmitted => {
+                "it has no usable data, and waits for the other hosts of --members-file to admit a new member"
+            }
+        }
+    }
+}
 
 /// Ids and settings that do not change while a member runs.
 #[derive(Clone, Copy, Debug)]

@@ -21,18 +21,19 @@ use crate::journal::Journal;
 use crate::service::{
     AuthService, BackupService, ChangesService, ClientsService, ClusterService, ElectionService,
     HealthService, JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES,
-    MaintenanceService, TurnsService, UsageService, WatchService, refusal, timeout_of,
+    MaintenanceService, ReportsService, TurnsService, UsageService, WatchService, refusal, timeout_of,
 };
 use crate::spans::Tracer;
 
 /// The methods that a member serves while it is starting. None of them returns keys or leases from its data.
-const SERVED_WHILE_STARTING: [&str; 6] = [
+const SERVED_WHILE_STARTING: [&str; 7] = [
     "/etcdserverpb.Cluster/MemberList",
     "/etcdserverpb.Maintenance/Status",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/List",
     "/grpc.health.v1.Health/Watch",
     "/holdfast.v1.Journal/Timeline",
+    "/holdfast.v1.Reports/Get",
 ];
 
 /// The HTTP response of a service.
@@ -81,6 +82,7 @@ impl HttpRouter {
         services.add_changes(ChangesService(core_handle.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
         services.add_usage(UsageService(core_handle.clone()));
+        services.add_reports(ReportsService::Member(core_handle.clone()));
         services.add_turns(TurnsService(core_handle.clone()));
         services.add_backup(BackupService(core_handle.clone()));
         let services = MemberServices { services, core_handle: core_handle.clone() };

@@ -4,20 +4,24 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::task::{Context, Poll};
 
+use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_core::status::Status as Refusal;
 use hyper::body::Incoming;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
+use super::services::{CallLimits, GrpcServices};
 use super::{Call, PlainHttp, Response, is_grpc, respond_plainly};
-use crate::service::refusal;
+use crate::service::{ReportsService, refusal};
 
-/// Refuses all calls, so that their clients try another member.
+/// The request for a report is empty.
+const LIMITS: CallLimits = CallLimits { message_bytes_max: 1024, accepts_gzip: false };
+
+/// Reports why the host runs no member, and refuses all other calls, so that their clients try another member.
 #[derive(Clone)]
 pub struct StandIn {
-    /// The error for requests of the status.
-    pub reason: &'static str,
+    pub vacancy: Vacancy,
     pub plain: PlainHttp,
 }
 
@@ -36,7 +40,12 @@ impl Service<http::Request<Incoming>> for StandIn {
         }
 
         let status = match request.uri().path() {
-            "/etcdserverpb.Maintenance/Status" => Status::unavailable(self.reason),
+            "/holdfast.v1.Reports/Get" => {
+                let mut services = GrpcServices::new(LIMITS);
+                services.add_reports(ReportsService::Vacant(self.vacancy));
+                return services.call(request.map(Body::new));
+            }
+            "/etcdserverpb.Maintenance/Status" => Status::unavailable(self.vacancy.text()),
             _ => refusal(Refusal::DiskStalled),
         };
         Box::pin(ready(Ok(status.into_http())))

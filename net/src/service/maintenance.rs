@@ -2,7 +2,7 @@
 
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_api::server_info::{MEMORY_KEY, NOT_SERVING, VERSION_KEY};
+use holdfast_api::server_info::{NOT_SERVING, VERSION_KEY};
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::metadata::MetadataValue;
@@ -29,28 +29,6 @@ impl MaintenanceService {
 
     fn header(&self, header: core::Header) -> Option<pb::ResponseHeader> {
         Some(convert::header(self.core_handle.identity(), header))
-    }
-
-    fn status_response(&self, status: core::StatusResponse) -> pb::StatusResponse {
-        pb::StatusResponse {
-            header: self.header(status.header),
-            version: VERSION.to_owned(),
-            db_size: status.db_size_bytes,
-            leader: status.leader.0,
-            raft_index: status.raft_index,
-            raft_term: status.header.raft_term,
-            raft_applied_index: status.raft_applied_index,
-            errors: status.errors,
-            db_size_in_use: status.db_size_in_use_bytes,
-            is_learner: status.is_learner,
-            // Holdfast has no storage schema of etcd, so it reports the version that belongs to the cluster version.
-            storage_version: status.cluster_version.with_patch(),
-            db_size_quota: status.db_size_quota_bytes,
-            downgrade_info: Some(pb::DowngradeInfo {
-                enabled: status.downgrade.is_some(),
-                target_version: status.downgrade.map(|target| target.with_patch()).unwrap_or_default(),
-            }),
-        }
     }
 }
 
@@ -104,30 +82,11 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
-        match call_core(&self.core_handle, request.metadata(), request.extensions(), core::Request::Status)
-            .await?
-        {
-            core::Response::Status(mut status) => {
-                if self.core_handle.is_starting() {
-                    status.errors.push(NOT_SERVING.to_owned());
-                }
-
-                let mut response = Response::new(self.status_response(status));
-                response
-                    .metadata_mut()
-                    .insert(VERSION_KEY, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
-                if let Some(Ok(text)) = self.core_handle.memory_shortage().map(|text| text.parse()) {
-                    response.metadata_mut().insert(MEMORY_KEY, text);
-                }
-                self.core_handle.add_status_reports(response.metadata_mut());
-                if let Some(equality) = self.core_handle.equality() {
-                    let value = equality.to_string().parse().expect("it consists of words and numbers");
-                    response.metadata_mut().insert(holdfast_api::equality::HEADER, value);
-                }
-                Ok(response)
-            }
-            other => mismatched("Status", &other),
-        }
+        let status = read_status(&self.core_handle, &request).await?;
+        let mut response =
+            Response::new(status_response(&self.core_handle, &status, self.core_handle.is_starting()));
+        response.metadata_mut().insert(VERSION_KEY, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
+        Ok(response)
     }
 
     /// The response has no header, as in etcd.
@@ -216,5 +175,47 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
             }
             other => mismatched("Downgrade", &other),
         }
+    }
+}
+
+/// Errors: the caller may not see the status.
+pub(super) async fn read_status<T>(
+    core_handle: &CoreHandle,
+    request: &Request<T>,
+) -> Result<core::StatusResponse, Status> {
+    match call_core(core_handle, request.metadata(), request.extensions(), core::Request::Status).await? {
+        core::Response::Status(status) => Ok(status),
+        other => mismatched("Status", &other),
+    }
+}
+
+pub(super) fn status_response(
+    core_handle: &CoreHandle,
+    status: &core::StatusResponse,
+    is_starting: bool,
+) -> pb::StatusResponse {
+    let mut errors: Vec<String> = status.errors.iter().map(ToString::to_string).collect();
+    if is_starting {
+        errors.push(NOT_SERVING.to_owned());
+    }
+
+    pb::StatusResponse {
+        header: Some(convert::header(core_handle.identity(), status.header)),
+        version: VERSION.to_owned(),
+        db_size: status.db_size_bytes,
+        leader: status.leader.0,
+        raft_index: status.raft_index,
+        raft_term: status.header.raft_term,
+        raft_applied_index: status.raft_applied_index,
+        errors,
+        db_size_in_use: status.db_size_in_use_bytes,
+        is_learner: status.is_learner,
+        // Holdfast has no storage schema of etcd, so it reports the version that belongs to the cluster version.
+        storage_version: status.cluster_version.with_patch(),
+        db_size_quota: status.db_size_quota_bytes,
+        downgrade_info: Some(pb::DowngradeInfo {
+            enabled: status.downgrade.is_some(),
+            target_version: status.downgrade.map(|target| target.with_patch()).unwrap_or_default(),
+        }),
     }
 }

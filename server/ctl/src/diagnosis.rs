@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 use holdfast_api::dial::is_refused;
 use holdfast_api::proto::etcdserverpb::StatusRequest;
 use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use holdfast_api::server_info::BEING_REPLACED;
 use holdfast_client::connect::Connector;
 use holdfast_client::endpoint::Security;
+use holdfast_client::error::is_server_error;
 use holdfast_client::{CallError, Endpoint, tls};
 use holdfast_core::status::Status as Refusal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -28,7 +28,7 @@ use crate::exit::Exit;
 /// Timeout of the request to each endpoint.
 const WITHIN: Duration = Duration::from_secs(1);
 
-/// Parts of error texts that do not contain the cause.
+/// Parts of error texts that do not contain the cause. etcd, gRPC and etcdctl define them, and scripts rely on them.
 const VAGUE: [&str; 5] = [
     "context deadline exceeded",
     "etcdserver: request timed out",
@@ -54,7 +54,7 @@ pub async fn explained(parsed: &ParsedArgs, exit: Exit) -> Exit {
     let Some(text) = exit.text.as_deref().filter(|_| parsed.path.root().variables.is_some()) else {
         return exit;
     };
-    let cause = if text.contains("user name is empty") {
+    let cause = if text.contains(Refusal::UserEmpty.text()) {
         missing_user(&parsed.get(globals::USER), &parsed.get(globals::PASSWORD))
     } else if VAGUE.iter().any(|vague| text.contains(vague)) && parsed.get(globals::DISCOVERY_SRV).is_empty()
     {
@@ -162,7 +162,10 @@ async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Re
     let response = MaintenanceClient::new(channel).status(request).await;
     match response.map_err(CallError::from) {
         Err(error) if error.is(Refusal::NoLeader) => Ok(State::NoLeader),
-        Err(CallError::Status { text, .. }) if text == BEING_REPLACED => Ok(State::Silent(text)),
+        // A host without a member, or a proxy without a server.
+        Err(CallError::Status { code: Code::Unavailable, text }) if !is_server_error(&text) => {
+            Ok(State::Silent(text))
+        }
         Err(CallError::Connection { why, .. }) => Err(why),
         Err(CallError::Status { code: Code::Unimplemented | Code::Internal, .. }) => {
             Err(NOT_FOR_CLIENTS.to_owned())

@@ -2,52 +2,90 @@
 //!
 //! Each check uses new connections and is not repeated, so that an endpoint that is down is reported at once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
-use holdfast_api::equality::{self, Equality};
+use holdfast_api::equality::Equality;
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_api::server_info::{
-    CERTIFICATE_KEY, MEMORY_KEY, QUOTA_PROBLEM_KEY, QUOTA_RULES_KEY, SLOW_FLUSH_KEY, VERSION_KEY,
-};
+use holdfast_api::proto::holdfast::v1::reports_client::ReportsClient;
+use holdfast_api::proto::holdfast::v1::{MemberReport, ReportRequest, Vacancy};
+use holdfast_api::server_info::VERSION_KEY;
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
 use holdfast_client::{CallError, ChannelError, Client, ConnectError, tls};
 use tokio::join;
 use tokio::time::timeout;
-use tonic::Response;
 
 use crate::diagnosis::why_silent;
-
-pub const NO_LEADER_FOR_LOGIN: &str = "it runs, but knows no leader, and so cannot check the login";
 
 /// The result of the check of an endpoint.
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub endpoint: String,
     pub status: Result<StatusResponse, ProbeError>,
-    /// Whether the status is from Holdfast, and not from etcd or a proxy.
-    pub is_holdfast: bool,
-    /// `None`: the member does not follow etcd.
-    pub equality: Option<Equality>,
-    /// What its memory is used for, if that is short.
-    pub memory_shortage: Option<String>,
-    /// A hash of its rules for prefixes, and the sentences about their problems.
-    pub quota_rules: Option<String>,
-    pub quota_problems: Vec<String>,
-    /// The mean time of a flush, if its disk is slow.
-    pub slow_flush_ms: Option<i64>,
+    pub software: Software,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
     pub certificate_end_s: Option<i64>,
-    /// When the certificates in each file of a member expire, by the flag of the file.
-    pub file_ends_s: BTreeMap<String, i64>,
     /// `None`: the server does not send its time.
     pub clock: Option<ClockOffset>,
+}
+
+/// The program that has responded, with what it tells in addition to its status.
+#[derive(Clone, Debug, Default)]
+pub enum Software {
+    /// Or a proxy, which hides the program behind it.
+    #[default]
+    Etcd,
+    /// Holdfast, which has returned only its status, as release 0.1.0 does.
+    Unreported {
+        release: String,
+        is_starting: bool,
+    },
+    Holdfast(Box<MemberReport>),
+}
+
+impl Software {
+    pub fn is_holdfast(&self) -> bool {
+        !matches!(self, Software::Etcd)
+    }
+
+    pub fn is_unreported(&self) -> bool {
+        matches!(self, Software::Unreported { .. })
+    }
+
+    /// The release of Holdfast.
+    pub fn release(&self) -> Option<&str> {
+        match self {
+            Software::Etcd => None,
+            Software::Unreported { release, .. } => Some(release),
+            Software::Holdfast(report) => Some(&report.release),
+        }
+    }
+
+    /// Whether it serves no keys, because no majority has confirmed its start.
+    pub fn is_starting(&self) -> bool {
+        match self {
+            Software::Etcd => false,
+            Software::Unreported { is_starting, .. } => *is_starting,
+            Software::Holdfast(report) => report.is_starting,
+        }
+    }
+
+    pub fn report(&self) -> Option<&MemberReport> {
+        match self {
+            Software::Holdfast(report) => Some(report),
+            Software::Etcd | Software::Unreported { .. } => None,
+        }
+    }
+
+    /// `None`: it does not report that it follows etcd.
+    pub fn equality(&self) -> Option<Equality> {
+        self.report()?.etcd_equality.map(Equality::from)
+    }
 }
 
 /// Why there is no status from an endpoint.
@@ -61,7 +99,13 @@ pub enum ProbeError {
     TimedOut(Duration),
     #[error("the server there belongs to another cluster")]
     OtherCluster,
-    #[error("{NO_LEADER_FOR_LOGIN}")]
+    #[error("the member that responds there is {0}")]
+    OtherMember(String),
+    #[error("no response")]
+    NoResponse,
+    #[error("{}", .0.text())]
+    Vacant(Vacancy),
+    #[error("it runs, but knows no leader, and so cannot check the login")]
     NoLeaderForLogin,
     #[error("it runs, but the login has failed: {0}")]
     Login(ConnectError),
@@ -114,55 +158,63 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
         let certificate = visit.certificate.as_ref().and_then(|der| Certificate::read(der).ok());
         Some((certificate.map(|it| it.not_after().0), ClockOffset::of(&visit)))
     };
-    let (status, seen) = join!(status(client, &endpoint, tls.clone(), within), seen);
+    let (answer, seen) = join!(ask(client, &endpoint, tls.clone(), within), seen);
     let (certificate_end_s, clock) = seen.unwrap_or_default();
-    let is_holdfast = status.as_ref().is_ok_and(|response| response.metadata().contains_key(VERSION_KEY));
-    let header = |key: &str| status.as_ref().ok()?.metadata().get(key)?.to_str().ok();
-    let equality = header(equality::HEADER).map(Equality::parse);
-    let memory_shortage = header(MEMORY_KEY).map(str::to_owned);
-    Probe {
-        endpoint,
-        quota_rules: header(QUOTA_RULES_KEY).map(str::to_owned),
-        quota_problems: status
-            .iter()
-            .flat_map(|it| it.metadata().get_all(QUOTA_PROBLEM_KEY))
-            .filter_map(|text| Some(text.to_str().ok()?.to_owned()))
-            .collect(),
-        slow_flush_ms: header(SLOW_FLUSH_KEY).and_then(|ms| ms.parse().ok()),
-        file_ends_s: status.as_ref().map(file_ends_s).unwrap_or_default(),
-        status: status.map(Response::into_inner),
-        is_holdfast,
-        equality,
-        memory_shortage,
-        certificate_end_s,
-        clock,
-    }
+    let (status, software) = match answer {
+        Ok((status, software)) => (Ok(status), software),
+        Err(error) => (Err(error), Software::default()),
+    };
+    Probe { endpoint, status, software, certificate_end_s, clock }
 }
 
-fn file_ends_s(response: &Response<StatusResponse>) -> BTreeMap<String, i64> {
-    let values = response.metadata().get_all(CERTIFICATE_KEY);
-    let pairs = values.iter().filter_map(|value| value.to_str().ok()?.split_once(' '));
-    pairs.filter_map(|(end_s, flag)| Some((flag.to_owned(), end_s.parse().ok()?))).collect()
-}
-
-async fn status(
+async fn ask(
     client: &Client,
     endpoint: &str,
     tls: Option<Arc<tls::Config>>,
     within: Duration,
-) -> Result<Response<StatusResponse>, ProbeError> {
-    let call = async {
-        let channel = client.channel_to(endpoint).await?;
-        let response = MaintenanceClient::new(channel).status(client.request(StatusRequest {})).await;
-        Ok(response.map_err(CallError::from)?)
-    };
-    match timeout(within, call).await.map_err(|_| ProbeError::TimedOut(within))? {
+) -> Result<(StatusResponse, Software), ProbeError> {
+    match timeout(within, report_or_status(client, endpoint, within))
+        .await
+        .map_err(|_| ProbeError::TimedOut(within))?
+    {
         Err(ProbeError::Channel(ChannelError::Unreachable { why })) => {
             let why = why_silent(endpoint, tls).await.unwrap_or(why);
             Err(ChannelError::Unreachable { why }.into())
         }
         result => result,
     }
+}
+
+/// Requests the report of a member. After any error, it requests the status, which etcd and proxies have too.
+async fn report_or_status(
+    client: &Client,
+    endpoint: &str,
+    within: Duration,
+) -> Result<(StatusResponse, Software), ProbeError> {
+    let channel = client.channel_to(endpoint).await?;
+    let mut request = client.request(ReportRequest {});
+    // A member that is starting holds back an unknown call for half of this time at most.
+    request.set_timeout(within);
+    let error = match ReportsClient::new(channel.clone()).get(request).await {
+        Ok(response) => {
+            let mut report = response.into_inner();
+            let status = report.status.take().ok_or(ProbeError::Vacant(report.vacancy()))?;
+            return Ok((status, Software::Holdfast(Box::new(report))));
+        }
+        Err(status) => CallError::from(status),
+    };
+
+    let response = MaintenanceClient::new(channel).status(client.request(StatusRequest {})).await;
+    let response = response.map_err(CallError::from)?;
+    let software = match response.metadata().get(VERSION_KEY) {
+        None => Software::Etcd,
+        Some(release) => Software::Unreported {
+            release: String::from_utf8_lossy(release.as_bytes()).into_owned(),
+            // It then refuses all calls but a few, so that its clients try another member.
+            is_starting: error.is_unsent(),
+        },
+    };
+    Ok((response.into_inner(), software))
 }
 
 #[cfg(test)]

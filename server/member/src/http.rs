@@ -19,9 +19,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_api::server_info::{NOT_SERVING, WAITS_FOR};
-use holdfast_core::node::DISK_STALLED;
-use holdfast_core::request::{RangeRequest, Request, Response, StatusResponse};
+use holdfast_api::server_info::NOT_SERVING;
+use holdfast_core::request::{Concern, RangeRequest, Request, Response, StatusResponse};
 use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
 
@@ -116,7 +115,7 @@ enum Unhealthy {
     Corrupt,
     #[error("not supported for learner")]
     Learner,
-    #[error("{DISK_STALLED}")]
+    #[error("{}", Concern::DiskStalled)]
     DiskStalled,
     /// The member has not published its name, for these reasons.
     #[error("{0}")]
@@ -262,13 +261,13 @@ impl Endpoints {
 
     async fn check_read(&self, serializable: bool) -> Result<(), Unhealthy> {
         if !serializable && self.core_handle.is_starting() {
-            return Err(Unhealthy::Starting(reasons_to_wait(&self.member_status().await?)));
+            return Err(Unhealthy::Starting(reason_to_wait(&self.member_status().await?)));
         }
 
         // While a disk operation hangs, the only member of a cluster still serves reads, but no writes.
         if !serializable
             && let Ok(status) = self.member_status().await
-            && status.errors.iter().any(|error| error == DISK_STALLED)
+            && status.errors.contains(&Concern::DiskStalled)
         {
             return Err(Unhealthy::DiskStalled);
         }
@@ -376,16 +375,17 @@ fn find_checks(path: &str) -> Option<(&'static str, Vec<Check>)> {
 }
 
 /// Names of the alarms that are raised in the cluster.
-/// Source: `StatusResponse.errors`, in which alarms have the format `memberID:N alarm:NAME`.
 fn alarms(status: &StatusResponse) -> impl Iterator<Item = &str> {
-    status.errors.iter().filter_map(|error| error.split_once("alarm:")).map(|(_, name)| name.trim())
+    status.errors.iter().filter_map(|error| match error {
+        Concern::Alarm(_, alarm) => Some(alarm.name()),
+        _ => None,
+    })
 }
 
 /// What a member that is starting waits for.
-fn reasons_to_wait(status: &StatusResponse) -> String {
-    let errors = status.errors.iter().map(String::as_str);
-    let reasons: Vec<&str> = errors.filter(|error| error.starts_with(WAITS_FOR)).collect();
-    if reasons.is_empty() { NOT_SERVING.to_owned() } else { reasons.join("; ") }
+fn reason_to_wait(status: &StatusResponse) -> String {
+    let wait = status.errors.iter().find(|error| matches!(error, Concern::Waits { .. }));
+    wait.map_or_else(|| NOT_SERVING.to_owned(), Concern::to_string)
 }
 
 /// The decoded values of the query parameter `name`, in order.

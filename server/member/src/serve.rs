@@ -18,8 +18,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::server_info::CERTIFICATE_KEY;
-use holdfast_api::server_info::NOT_ADMITTED;
+use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_api::tls::Acceptor;
 use holdfast_core::request::Request;
 use holdfast_net::backup::Snapshots;
@@ -144,7 +143,7 @@ pub(crate) async fn serve<S: Supervisor>(
         return Ok(Ending::Removed);
     };
 
-    member.core_handle.report_in_status(CERTIFICATE_KEY, move || expiries.status());
+    member.core_handle.host_facts().expiries = expiries;
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     supervisor.on_started(&member);
@@ -327,7 +326,7 @@ impl ServeContext<'_> {
             biased;
             ending = supervisor.next_stop() => Ok(ending),
             ended = &mut member.core.ended => exit_result(ended),
-            failed = repair::stand_in(NOT_ADMITTED, ports, secured, &self.connection_limits) => {
+            failed = repair::stand_in(Vacancy::NotAdmitted, ports, secured, &self.connection_limits) => {
                 let Err(error) = failed;
                 Err(ServeError::Thread(error))
             }

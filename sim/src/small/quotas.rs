@@ -233,7 +233,7 @@ fn check_full_store(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
         cluster.succeed(m, Request::DeleteRange(delete("refused")), "a full store serves deletions")?;
 
         let errors = status(cluster, m)?.errors;
-        let is_reported = errors.iter().any(|error| error.contains("alarm:NOSPACE"));
+        let is_reported = errors.iter().any(|error| error.to_string().contains("alarm:NOSPACE"));
         require!("report", "quota-status-names-the-alarm", is_reported, "m{m} has the errors {errors:?}");
     }
 

@@ -160,9 +160,8 @@ pub(crate) async fn read(
 
 /// The reports of all members that respond, with their names.
 async fn member_clients(client: &Client, overview: &Overview) -> Vec<(String, MemberClients)> {
-    let responding = overview.members.iter().filter_map(|view| Some((view, view.report.as_ref().ok()?)));
-    let requests = responding.map(async |(view, report)| {
-        (overview.name_of(view.member.id), client_use::request(client, &report.endpoint).await)
+    let requests = overview.readings().map(async |(view, reading)| {
+        (overview.name_of(view.member.id), client_use::request(client, &reading.endpoint).await)
     });
     join_all(requests).await
 }
@@ -188,7 +187,7 @@ fn watcher_count(members: &[(String, MemberClients)]) -> Option<u64> {
 }
 
 fn missing(overview: &Overview, members: Vec<(String, MemberClients)>) -> Vec<(String, String)> {
-    let silent = overview.members.iter().filter(|view| view.report.is_err() && !is_unstarted(&view.member));
+    let silent = overview.members.iter().filter(|view| view.reading.is_err() && !is_unstarted(&view.member));
     let silent = silent.map(|view| (overview.name_of(view.member.id), "no response".to_owned()));
     let refused = members.into_iter().filter_map(|(name, clients)| match clients {
         MemberClients::Known(_) => None,

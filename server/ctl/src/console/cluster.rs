@@ -68,15 +68,15 @@ pub async fn state(console: &Console) -> Answer {
 }
 
 fn member(overview: &Overview, view: &MemberView) -> Value {
-    let report = view.report.as_ref().ok().map(|report| {
+    let reading = view.reading.as_ref().ok().map(|reading| {
         json!({
-            "endpoint": report.endpoint,
-            "is_holdfast": report.is_holdfast,
-            "version": report.status.version,
-            "term": report.status.raft_term,
-            "lag": report.lag,
-            "used_bytes": report.quota_used_bytes(),
-            "quota_bytes": report.status.db_size_quota,
+            "endpoint": reading.endpoint,
+            "is_holdfast": reading.software.is_holdfast(),
+            "version": reading.status.version,
+            "term": reading.status.raft_term,
+            "lag": reading.lag,
+            "used_bytes": reading.quota_used_bytes(),
+            "quota_bytes": reading.status.db_size_quota,
         })
     });
     let id = view.member.id;
@@ -84,7 +84,7 @@ fn member(overview: &Overview, view: &MemberView) -> Value {
         "id": format!("{id:x}"),
         "name": overview.name_of(id),
         "role": view.role(overview.leader),
-        "report": report,
+        "report": reading,
     })
 }
 
@@ -93,7 +93,7 @@ pub async fn counters(console: &Console) -> Answer {
     let overview = overview(console).await?;
     let tls = console.client.tls();
     let metrics = async |view: &MemberView| {
-        let endpoint = &view.report.as_ref().ok()?.endpoint;
+        let endpoint = &view.reading.as_ref().ok()?.endpoint;
         timeout(console.timeouts.dial, page(endpoint, tls.as_deref(), "/metrics")).await.ok()?.ok()
     };
     let each = overview.members.iter().map(async |view| {
@@ -108,7 +108,8 @@ pub async fn counters(console: &Console) -> Answer {
             "=\"ReadonlyTxn\"",
         ];
         // Holdfast has all these metrics, but some appear only with the first request.
-        let has_all = !metrics.is_empty() && view.report.as_ref().is_ok_and(|report| report.is_holdfast);
+        let has_all =
+            !metrics.is_empty() && view.reading.as_ref().is_ok_and(|reading| reading.software.is_holdfast());
         let total = |name: &str, texts: &[&str]| sum(&metrics, name, texts).or(has_all.then_some(0.0));
         // Before 3.7, etcd has only the second metric, and only with `--metrics=extensive`.
         let latency = |part| {

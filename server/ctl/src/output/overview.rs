@@ -1,6 +1,8 @@
 //! The state of a whole cluster.
 
-use super::screen::{Columns, list_item, plain};
+use std::collections::BTreeMap;
+
+use super::screen::{Columns, list_item, paragraph, plain};
 use super::{Lines, Printable, Style, Unsupported};
 use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::findings::Examination;
@@ -30,23 +32,41 @@ impl Overview {
         format!("Cluster {cluster:x} at {time}: {members}, {leader}, revision {revision}")
     }
 
+    /// `None`: no member runs Holdfast, so the table has all releases.
+    fn releases(&self) -> Option<String> {
+        self.readings().find(|(_, reading)| reading.software.is_holdfast())?;
+
+        let mut names_by_release: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (view, reading) in self.readings() {
+            let release = match reading.software.release() {
+                Some(release) => format!("Holdfast {release}"),
+                None => format!("etcd {}", reading.status.version),
+            };
+            names_by_release.entry(plain(release.as_bytes())).or_default().push(self.name_of(view.member.id));
+        }
+
+        let each =
+            names_by_release.iter().map(|(release, names)| format!("{release} on {}", names.join(", ")));
+        Some(format!("Releases: {}.", each.collect::<Vec<_>>().join("; ")))
+    }
+
     fn row(&self, view: &MemberView) -> Vec<String> {
         let name =
             if view.member.name.is_empty() { UNKNOWN.to_owned() } else { plain(view.member.name.as_bytes()) };
         let mut row = vec![name, format!("{:x}", view.member.id), view.role(self.leader).to_owned()];
-        let Ok(report) = &view.report else {
+        let Ok(reading) = &view.reading else {
             row.resize(HEADER.len(), UNKNOWN.to_owned());
             return row;
         };
         let or_unknown = |text: Option<String>| text.unwrap_or_else(|| UNKNOWN.to_owned());
         row.extend([
-            plain(report.status.version.as_bytes()),
-            report.lag.to_string(),
-            humanize::bytes(report.status.db_size.cast_unsigned()),
-            or_unknown(quota_percent(report).map(|percent| format!("{percent}%"))),
-            or_unknown(report.certificate_days.map(|days| format!("{days} days"))),
+            plain(reading.status.version.as_bytes()),
+            reading.lag.to_string(),
+            humanize::bytes(reading.status.db_size.cast_unsigned()),
+            or_unknown(quota_percent(reading).map(|percent| format!("{percent}%"))),
+            or_unknown(reading.certificate_days.map(|days| format!("{days} days"))),
             // The estimate is the middle between the limits.
-            or_unknown(report.clock.map(|clock| match (clock.min_ms + clock.max_ms) / 2 {
+            or_unknown(reading.clock.map(|clock| match (clock.min_ms + clock.max_ms) / 2 {
                 -1000..=1000 => "ok".to_owned(),
                 offset_ms => format!("{:+}s", offset_ms / 1000),
             })),
@@ -62,24 +82,29 @@ impl Overview {
             .raw("client_urls", list(member.client_ur_ls.iter().map(|url| string(url))))
             .raw("role", string(view.role(self.leader)))
             .raw("is_learner", member.is_learner);
-        let report = match &view.report {
-            Err(why) => return object.raw("error", string(why)),
-            Ok(report) => report,
+        let reading = match &view.reading {
+            Err(why) => return object.raw("error", string(&why.to_string())),
+            Ok(reading) => reading,
         };
-        let status = &report.status;
+        let status = &reading.status;
         let object = object
-            .raw("endpoint", string(&report.endpoint))
+            .raw("endpoint", string(&reading.endpoint))
             .raw("version", string(&status.version))
             .raw("raft_index", status.raft_index)
-            .raw("lag", report.lag)
+            .raw("lag", reading.lag)
             .raw("db_size", status.db_size)
             .raw("db_size_quota", status.db_size_quota)
-            .raw("quota_used", report.quota_used_bytes());
-        let object = match report.certificate_days {
+            .raw("quota_used", reading.quota_used_bytes());
+        let object = object.text("release", reading.software.release().unwrap_or_default());
+        let object = match reading.software.report() {
+            Some(it) => object.raw("state_version", it.state_version),
+            None => object,
+        };
+        let object = match reading.certificate_days {
             Some(days) => object.raw("certificate_days", days),
             None => object,
         };
-        match report.clock {
+        match reading.clock {
             Some(clock) => object.raw("clock_offset_ms", list([clock.min_ms, clock.max_ms])),
             None => object,
         }
@@ -123,6 +148,10 @@ impl Overview {
         let rows = self.members.iter().map(|view| self.row(view)).collect();
         out.raw(Columns { header: HEADER, rows, text_count: 4 }.lines());
         out.line("");
+        if let Some(releases) = self.releases() {
+            out.line(paragraph(&releases));
+            out.line("");
+        }
         if let Some(etcd_move) = EtcdMove::of(self) {
             out.line("Moving from etcd:");
             let lines =

@@ -1,4 +1,4 @@
-use holdfast_core::base::{ClusterId, MemberId};
+use holdfast_core::base::{Alarm, ClusterId, MemberId};
 use holdfast_net::core_handle::{Inbound, ServerInfo};
 
 use super::*;
@@ -58,9 +58,9 @@ fn healthy() -> Node {
     Node { status, ..Node::default() }
 }
 
-fn alarmed(name: &str) -> Node {
+fn alarmed(alarm: Alarm) -> Node {
     let mut node = healthy();
-    node.status.errors = vec![format!("memberID:2 alarm:{name} ")];
+    node.status.errors = vec![Concern::Alarm(MemberId(2), alarm)];
     node
 }
 
@@ -76,10 +76,10 @@ async fn health_contains_the_reason_of_a_failure() {
     let slow = Node { linearizable: Some(Status::Timeout), ..healthy() };
     for (node, target, status, body) in [
         (healthy(), "/health", 200, r#"{"health":"true","reason":""}"#),
-        (alarmed("NOSPACE"), "/health", 503, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n"),
-        (alarmed("NOSPACE"), "/health?exclude=NOSPACE", 200, r#"{"health":"true","reason":""}"#),
+        (alarmed(Alarm::NoSpace), "/health", 503, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n"),
+        (alarmed(Alarm::NoSpace), "/health?exclude=NOSPACE", 200, r#"{"health":"true","reason":""}"#),
         (
-            alarmed("CORRUPT"),
+            alarmed(Alarm::Corrupt),
             "/health?exclude=NOSPACE",
             503,
             "{\"health\":\"false\",\"reason\":\"ALARM CORRUPT\"}\n",
@@ -125,8 +125,8 @@ async fn single_check_has_its_own_path() {
 
 #[tokio::test]
 async fn member_is_ready_with_a_nospace_alarm_but_not_with_a_corrupt_one() {
-    assert_eq!(get(alarmed("NOSPACE"), "/readyz").await.0, 200);
-    let (status, body) = get(alarmed("CORRUPT"), "/readyz").await;
+    assert_eq!(get(alarmed(Alarm::NoSpace), "/readyz").await.0, 200);
+    let (status, body) = get(alarmed(Alarm::Corrupt), "/readyz").await;
     assert_eq!(status, 503);
     assert!(body.contains("[-]data_corruption failed: alarm activated: CORRUPT\n"), "{body}");
 }

@@ -120,7 +120,7 @@ impl EtcdComparison {
         // The receiver is gone if the process is shutting down.
         let mut begin_serving = || serve.take().map(|serve| serve.send(()));
         let compare = async {
-            self.core_handle.set_equality(Some(Equality::Unknown));
+            self.core_handle.host_facts().equality = Some(Equality::Unknown);
             self.findings.keys = self.verdict.read();
             while self.findings.difference != Some(EtcdDifference::Data) {
                 self.compare().await;
@@ -135,7 +135,7 @@ impl EtcdComparison {
             () = peers.takeover() => {}
             () = compare => {}
         }
-        self.core_handle.set_equality(None);
+        self.core_handle.host_facts().equality = None;
         if begin_serving().is_none() {
             info!("Holdfast has taken over the cluster; etcd can no longer be a member of it");
         }
@@ -258,7 +258,7 @@ impl EtcdComparison {
         let parts = [("keys", keys), ("users", users), ("leases", self.leases.finding())];
         let differs = parts.iter().any(|(_, finding)| *finding == Finding::Different);
         let equality = if differs { Equality::Different } else { equality.unwrap_or(Equality::Unknown) };
-        self.core_handle.set_equality(Some(equality));
+        self.core_handle.host_facts().equality = Some(equality);
         self.metrics.etcd.set(equality);
         self.metrics.etcd.differs.set((differs || difference.is_some()).into());
         for (part, finding) in parts {

@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::Bytes;
+use holdfast_api::proto::holdfast::v1::MemoryShortage;
+use holdfast_api::proto::holdfast::v1::memory_shortage::Share;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{FurtherInput, FurtherOutput};
 use holdfast_core::checkpoint::files::checkpoint_file;
@@ -198,11 +200,11 @@ impl MemoryKeeper {
         let has_disconnected =
             self.disconnected_at.is_some_and(|at| now.since_ns(at) < DISCONNECTION_REPORT_NS);
         let shortage = shortage(&account, &shares, has_disconnected);
-        if let Some(detail) = shortage.as_ref().filter(|_| !self.is_short) {
+        if let Some(MemoryShortage { detail, .. }) = shortage.as_ref().filter(|_| !self.is_short) {
             warn!(detail, "memory is short");
         }
         self.is_short = shortage.is_some();
-        self.core_handle.set_memory_shortage(shortage);
+        self.core_handle.host_facts().memory_shortage = shortage;
     }
 
     /// Tells the account what the clients may have, and what each of them holds in the node.
@@ -256,11 +258,14 @@ fn difference_bytes(one: &ProgramMemory, other: &ProgramMemory) -> u64 {
 }
 
 /// Which share of the limit is nearly used, and the parts with at least 1 % of the limit. `None`: no share is.
-fn shortage(account: &MemoryAccount, shares: &Shares, has_disconnected: bool) -> Option<String> {
+fn shortage(account: &MemoryAccount, shares: &Shares, has_disconnected: bool) -> Option<MemoryShortage> {
     let Shares { limit_bytes, data_percent, client_percent, is_short, .. } = *shares;
     if !is_short {
-        return has_disconnected.then(|| {
-            format!("{client_percent} % of its memory for clients, but ran out of it in the last minute")
+        return has_disconnected.then(|| MemoryShortage {
+            share: Share::Clients.into(),
+            detail: format!(
+                "{client_percent} % of its memory for clients, but ran out of it in the last minute"
+            ),
         });
     }
 
@@ -269,7 +274,9 @@ fn shortage(account: &MemoryAccount, shares: &Shares, has_disconnected: bool) ->
     let parts: Vec<_> =
         parts.iter().map(|(name, bytes)| format!("{name} {}", humanize::bytes(*bytes))).collect();
 
-    let (percent, share) = (data_percent, "data").max((client_percent, "clients"));
+    let (percent, name, share) =
+        (data_percent, "data", Share::Data).max((client_percent, "clients", Share::Clients));
     let limit = humanize::bytes(limit_bytes);
-    Some(format!("{percent} % of its memory for {share} (limit {limit}: {})", parts.join(", ")))
+    let detail = format!("{percent} % of its memory for {name} (limit {limit}: {})", parts.join(", "));
+    Some(MemoryShortage { share: share.into(), detail })
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::server_info::{QUOTA_PROBLEM_KEY, QUOTA_RULES_KEY};
+use holdfast_api::proto::holdfast::v1::{FullRule, QuotasState};
 use holdfast_core::FurtherInput;
 use holdfast_core::base::Instant;
 use holdfast_core::quotas::{CREATION_PERCENT, GroupUse, QuotaRules, WARNING_PERCENT};
@@ -21,12 +21,12 @@ use crate::metrics::Metrics;
 
 /// The time between two readings of the file, and between two reports.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The number of rules that a status names.
-const PROBLEMS_MAX: usize = 10;
+/// The number of rules that a report names.
+const FULL_RULES_MAX: usize = 10;
 
 pub(super) struct Quotas {
     contents: watch::Receiver<Contents>,
-    problems: watch::Sender<Vec<String>>,
+    core_handle: CoreHandle,
     /// By the number of each rule, the use of its fullest group at the last report, in percent.
     fullest: BTreeMap<u32, u64>,
     due: Instant,
@@ -46,13 +46,7 @@ impl Quotas {
         let member = core_handle.clone();
         worker::start("quotas-file", move || follow(file, sender, member))?;
 
-        let (problems, reported) = watch::channel(Vec::new());
-        let current = contents.clone();
-        core_handle.report_in_status(QUOTA_PROBLEM_KEY, move || reported.borrow().clone());
-        core_handle.report_in_status(QUOTA_RULES_KEY, move || {
-            Vec::from_iter(current.borrow().rules.hash().map(|hash| format!("{hash:08x}")))
-        });
-        Ok(Quotas { contents, problems, fullest: BTreeMap::new(), due: Instant(0) })
+        Ok(Quotas { contents, core_handle: core_handle.clone(), fullest: BTreeMap::new(), due: Instant(0) })
     }
 
     pub fn update(&mut self, now: Instant, node: &mut ObservedNode, metrics: &Metrics) {
@@ -66,23 +60,27 @@ impl Quotas {
             node.pass(FurtherInput::PrefixQuotas(Arc::clone(&contents.rules)));
         }
         let is_outdated = contents.is_outdated;
+        let rules_hash = contents.rules.hash().unwrap_or(0);
         drop(contents);
 
         let mut groups: Vec<GroupUse> = node.groups().filter(|group| group.quota_bytes.is_some()).collect();
         groups.sort_by_key(GroupUse::percent);
         let fullest: BTreeMap<u32, GroupUse> = groups.into_iter().map(|group| (group.rule, group)).collect();
 
-        let mut problems = Vec::from_iter(is_outdated.then(|| {
-            "cannot use its --quotas-file, and keeps the earlier rules. Its log has the line.".to_owned()
-        }));
+        let mut full_rules = Vec::new();
         for (rule, group) in fullest.iter().filter(|(_, group)| group.percent() >= WARNING_PERCENT) {
             if self.fullest.get(rule).is_none_or(|percent| *percent < WARNING_PERCENT) {
                 warn!(rule, prefix = %group, percent = group.percent(), "a prefix nears its quota (--quotas-file)");
             }
-            problems.push(problem(group));
+            full_rules.push(FullRule {
+                rule: *rule,
+                percent: group.percent(),
+                is_enforced: group.is_enforced,
+            });
         }
-        problems.truncate(PROBLEMS_MAX);
-        self.problems.send_replace(problems);
+        full_rules.truncate(FULL_RULES_MAX);
+        self.core_handle.host_facts().quotas =
+            Some(QuotasState { rules_hash, is_file_invalid: is_outdated, full_rules });
 
         let earlier = std::mem::replace(
             &mut self.fullest,
@@ -90,19 +88,6 @@ impl Quotas {
         );
         metrics.memory.quotas.set(&earlier, &self.fullest, is_outdated);
     }
-}
-
-fn problem(group: &GroupUse) -> String {
-    let effect = if group.is_enforced {
-        format!("New keys that would take it beyond {CREATION_PERCENT} % are refused.")
-    } else {
-        "The rule only warns.".to_owned()
-    };
-    format!(
-        "has a prefix at {} % of its quota (rule {} of --quotas-file). {effect} `top` names the prefix.",
-        group.percent(),
-        group.rule
-    )
 }
 
 /// The error for a put that does not fit.

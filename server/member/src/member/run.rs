@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join;
 use holdfast_api::clock::WallClock;
-use holdfast_api::server_info::SLOW_FLUSH_KEY;
 use holdfast_core::Options;
 use holdfast_core::boundary::Limits;
 use holdfast_core::disk::DiskOp;
@@ -371,9 +370,7 @@ fn new_metrics(config: &ServerConfig, identity: Identity, core_handle: &CoreHand
     metrics.store.quota_bytes.set(config.memory.quota_bytes().unwrap_or(0) as f64);
     metrics.memory.budget_bytes.set(config.memory.client_bytes() as f64);
 
-    let flushes = metrics.disk.slow_flushes.clone();
-    let mean_ms = move || flushes.mean().iter().map(|mean| mean.as_millis().to_string()).collect();
-    core_handle.report_in_status(SLOW_FLUSH_KEY, mean_ms);
+    core_handle.host_facts().slow_flushes = metrics.disk.slow_flushes.clone();
     metrics
 }
 

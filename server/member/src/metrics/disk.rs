@@ -1,15 +1,13 @@
 //! The metrics of the log and of checkpoints.
 
-mod slow_flushes;
-
 use std::time::Duration;
 
 use holdfast_core::base::MemberId;
+use holdfast_net::host_facts::SlowFlushes;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::sync::watch;
 
 use super::Registrar;
-use slow_flushes::SlowFlushes;
 
 /// Metrics of the log and of checkpoints on disk.
 #[derive(Clone, Debug)]

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::Remains;
 use holdfast_core::wal::Identity;
@@ -130,14 +131,15 @@ fn not_replaced(refusal: ServeError, obstacle: Obstacle) -> ServeError {
 
 /// Responds in place of the member until the future is dropped, so that no liveness probe ends the process.
 pub async fn stand_in(
-    reason: &'static str,
+    vacancy: Vacancy,
     ports: &Ports,
     secured: &Secured,
     limits: &ConnectionLimits,
 ) -> io::Result<Infallible> {
     let (_close, closed) = watch::channel(false);
+    let reason = vacancy.text();
     let service = StandIn {
-        reason,
+        vacancy,
         plain: Arc::new(move |request| Box::pin(ready(response(respond(request.uri().path(), reason))))),
     };
     let serve = |ports: &[Port], acceptor, connection_limit| {

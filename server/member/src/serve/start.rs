@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use holdfast_api::server_info::{BEING_REPLACED, NOT_ADMITTED};
+use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::BootError;
 use holdfast_core::wal::LayoutConfig;
+use holdfast_net::host_facts::Expiries;
 use holdfast_net::journal::{Journal, JournalOwner};
 use holdfast_net::peer::REMOVED;
 use holdfast_net::tokens::SignedTokens;
@@ -30,7 +31,6 @@ use crate::member::options::node_options;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::ports::Secured;
-use crate::tls::ports::expiry::Expiries;
 
 /// What the start of a member needs.
 pub(super) struct Start<'a> {
@@ -84,12 +84,12 @@ impl Start<'_> {
 
         let expiries = secured.complete(&config.security, &config.listen, &config.storage.data_dir)?;
         let peer_listener = new_peer_listener(config, peer_ports, secured);
-        let reason = match accepted {
+        let vacancy = match accepted {
             Ok(accepted) if config.cluster.members_file.is_none() => {
                 return self.start_member(accepted, peer_listener, expiries, locked).await;
             }
-            Ok(_) => NOT_ADMITTED,
-            Err(_) => BEING_REPLACED,
+            Ok(_) => Vacancy::NotAdmitted,
+            Err(_) => Vacancy::BeingReplaced,
         };
 
         let start = async {
@@ -107,7 +107,7 @@ impl Start<'_> {
         tokio::select! {
             biased;
             started = start => started,
-            failed = repair::stand_in(reason, self.ports, secured, self.connection_limits) => {
+            failed = repair::stand_in(vacancy, self.ports, secured, self.connection_limits) => {
                 let Err(error) = failed;
                 Err(ServeError::Thread(error))
             }

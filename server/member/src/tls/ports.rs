@@ -13,7 +13,8 @@ use crate::tls::self_signed::{self, GenerateError};
 
 pub mod expiry;
 
-use expiry::{Expiries, ExpiryWatch};
+use expiry::ExpiryWatch;
+use holdfast_net::host_facts::Expiries;
 
 /// TLS of each kind of port; `None` if no port of the kind uses TLS.
 #[derive(Debug)]

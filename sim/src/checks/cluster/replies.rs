@@ -6,9 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{Effect, EtcdDifference, Input, Limits, Note};
-use holdfast_core::node::DISK_STALLED;
 use holdfast_core::read::WRITE_WITHOUT_MEMORY;
-use holdfast_core::request::{Credentials, RangeRequest, Request, Response};
+use holdfast_core::request::{Concern, Credentials, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
 
 use super::memory::may_wait_for_memory;
@@ -123,10 +122,9 @@ impl Checks {
         let op = &env.history.ops[op];
         let broken = match result {
             Err(status) => self.lack_of_cause(env, m, op, *status),
-            Ok(Response::Status(status)) if status.errors.iter().any(|error| error == DISK_STALLED) => {
-                (!self.is_stalled(env, m))
-                    .then(|| broken!("status-names-only-stalled-disk", "{}", self.describe_disk(env, m)))
-            }
+            Ok(Response::Status(status)) if status.errors.contains(&Concern::DiskStalled) => (!self
+                .is_stalled(env, m))
+            .then(|| broken!("status-names-only-stalled-disk", "{}", self.describe_disk(env, m))),
             Ok(_) => None,
         };
 

@@ -2,7 +2,7 @@
 
 use holdfast_core::boundary::{Effect, EtcdDifference};
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::request::Response;
+use holdfast_core::request::{Concern, Response};
 use raft::eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote};
 
 use super::{Verdict, require};
@@ -24,7 +24,7 @@ pub(super) fn check(turn: &Turn<'_>, difference: Option<EtcdDifference>) -> Verd
             }
             Effect::Reply { result: Ok(Response::Status(status)), .. } => {
                 let errors = &status.errors;
-                let is_reported = errors.iter().any(|error| error.contains("differs from that of etcd"));
+                let is_reported = errors.iter().any(|error| matches!(error, Concern::DiffersFromEtcd(_)));
                 require!(
                     "report",
                     "status-names-difference",

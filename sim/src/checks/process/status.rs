@@ -2,14 +2,12 @@
 
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Effect, Input, PastSize};
-use holdfast_core::node::{DISK_STALLED, Gauges};
-use holdfast_core::request::{AuthRequest, AuthResponse, Credentials, Request, Response, StatusResponse};
-use holdfast_core::status::Status;
+use holdfast_core::node::Gauges;
+use holdfast_core::request::{
+    AuthRequest, AuthResponse, Concern, Credentials, Request, Response, StatusResponse,
+};
 
 use super::{After, Before, Verdict, require};
-
-/// An alarm in Status begins with this. Source: etcd 3.7.4 server/etcdserver/api/v3rpc/maintenance.go (Status).
-const ALARM: &str = "memberID:";
 
 #[derive(Debug)]
 pub struct Reports {
@@ -53,7 +51,7 @@ impl Reports {
 
                 let mut status = status.clone();
                 status.errors.retain(|error| {
-                    error.starts_with(ALARM) || error == Status::NoLeader.text() || error == DISK_STALLED
+                    matches!(error, Concern::Alarm(..) | Concern::NoLeader | Concern::DiskStalled)
                 });
                 require!(
                     "report",
@@ -126,10 +124,10 @@ fn status_of(before: &Before<'_>) -> StatusResponse {
     let state = before.node.state();
 
     let mut errors = Vec::new();
-    errors.extend((!gauges.has_leader).then(|| Status::NoLeader.text().to_owned()));
-    errors.extend(gauges.is_stalled.then(|| DISK_STALLED.to_owned()));
+    errors.extend((!gauges.has_leader).then_some(Concern::NoLeader));
+    errors.extend(gauges.is_stalled.then_some(Concern::DiskStalled));
     for (member, alarm) in &state.alarms {
-        errors.push(format!("{ALARM}{} alarm:{}", member.0, format!("{alarm:?}").to_uppercase()));
+        errors.push(Concern::Alarm(*member, *alarm));
     }
 
     StatusResponse {
@@ -142,6 +140,7 @@ fn status_of(before: &Before<'_>) -> StatusResponse {
         is_learner: gauges.is_learner,
         db_size_quota_bytes: before.plan.quota_bytes.unwrap_or(0).cast_signed(),
         errors,
+        state_version: state.version,
         cluster_version: gauges.cluster_version,
         downgrade: state.versions.downgrade,
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use holdfast_api::equality::Equality;
 use holdfast_api::go::duration;
 
-use super::overview::{MemberView, Overview};
+use super::overview::{MemberView, Overview, Reading};
+use crate::probe::Software;
 
 /// The earliest patch release of each minor version with which the move is tested.
 const TESTED: [(&str, u32); 3] = [("3.5.", 36), ("3.6.", 17), ("3.7.", 4)];
@@ -16,21 +17,29 @@ pub struct EtcdMove<'a> {
     /// The members that respond, by their programs.
     etcd: Vec<&'a MemberView>,
     holdfast: Vec<(&'a MemberView, Equality)>,
+    unreported: Vec<&'a MemberView>,
 }
 
 impl EtcdMove<'_> {
     pub fn of(overview: &Overview) -> Option<EtcdMove<'_>> {
-        let reports = || overview.members.iter().filter_map(|view| Some((view, view.report.as_ref().ok()?)));
-        let etcd = reports().filter(|(_, report)| !report.is_holdfast).map(|(view, _)| view).collect();
-        let holdfast: Vec<_> =
-            reports().filter_map(|(view, report)| Some((view, report.equality?))).collect();
-        (!holdfast.is_empty()).then_some(EtcdMove { overview, etcd, holdfast })
+        let mut all = EtcdMove { overview, etcd: Vec::new(), holdfast: Vec::new(), unreported: Vec::new() };
+        for (view, Reading { software, .. }) in overview.readings() {
+            match software {
+                Software::Etcd => all.etcd.push(view),
+                Software::Unreported { .. } => all.unreported.push(view),
+                Software::Holdfast(_) => all.holdfast.extend(software.equality().map(|it| (view, it))),
+            }
+        }
+
+        // Holdfast never leads etcd, so a member without a report follows it too.
+        let etcd_leads = all.etcd.iter().any(|view| view.member.id == overview.leader);
+        (!all.holdfast.is_empty() || etcd_leads && !all.unreported.is_empty()).then_some(all)
     }
 
     /// The program of each member, and what is known about its data.
     pub fn programs(&self) -> Vec<String> {
         let of_etcd = self.etcd.iter().map(|view| {
-            let is_untested = view.report.as_ref().is_ok_and(|report| is_untested(&report.status.version));
+            let is_untested = view.reading.as_ref().is_ok_and(|reading| is_untested(&reading.status.version));
             let advice = if is_untested {
                 " Its release is older than the tested ones; upgrade it first."
             } else {
@@ -50,10 +59,17 @@ impl EtcdMove<'_> {
                 }
                 _ => "has not been compared with that of etcd yet".to_owned(),
             };
-            let users = if self.holdfast.len() == 1 { " Users and roles are not compared yet." } else { "" };
+            let users = if self.holdfast.len() + self.unreported.len() == 1 {
+                " Users and roles are not compared yet."
+            } else {
+                ""
+            };
             format!("{} runs Holdfast. Its data {data}.{users}", self.name(view))
         });
-        of_etcd.chain(of_holdfast).collect()
+        let of_unreported = self.unreported.iter().map(|view| {
+            format!("{} runs Holdfast, but does not report how its data compares.", self.name(view))
+        });
+        of_etcd.chain(of_holdfast).chain(of_unreported).collect()
     }
 
     /// How many more voters may fail: any of them, and followers only. An election is certain only if one program has a
@@ -98,6 +114,12 @@ impl EtcdMove<'_> {
         if self.overview.problems.iter().any(|problem| is_urgent(problem.kind)) {
             return "Repair what needs attention before you stop another member.".to_owned();
         }
+        if let Some(view) = self.unreported.first() {
+            return format!(
+                "Use the holdfastctl of the release that {} runs, or upgrade that member.",
+                self.name(view)
+            );
+        }
         if let Some(name) = with(Equality::Unknown) {
             return format!("Wait until {name} has compared its data.");
         }
@@ -135,7 +157,12 @@ impl EtcdMove<'_> {
         let is_voter = |view: &MemberView| !view.member.is_learner;
         (
             self.etcd.iter().filter(|view| is_voter(view)).count(),
-            self.holdfast.iter().filter(|(view, _)| is_voter(view)).count(),
+            self.holdfast
+                .iter()
+                .map(|(view, _)| view)
+                .chain(&self.unreported)
+                .filter(|view| is_voter(view))
+                .count(),
             self.overview.members.iter().filter(|view| is_voter(view)).count() / 2 + 1,
         )
     }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::{FullRule, MemberReport};
 use holdfast_client::CallError;
+use holdfast_core::quotas::CREATION_PERCENT;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
 
-use super::overview::Overview;
+use super::overview::{MemberView, Overview};
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::{READ_FAST, Witness, is_same_address};
@@ -59,7 +61,7 @@ pub fn is_denied(error: &CallError) -> bool {
 
 /// The endpoints that the user has given and that do not respond, unless a member is reported for them.
 pub fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String]) -> Vec<Problem> {
-    let lost = overview.members.iter().filter(|view| view.report.is_err());
+    let lost = overview.members.iter().filter(|view| view.reading.is_err());
     let reported: Vec<&String> = lost.flat_map(|view| &view.member.client_ur_ls).collect();
     let is_new = |probe: &&Probe| {
         given.contains(&probe.endpoint) && !reported.iter().any(|url| is_same_address(url, &probe.endpoint))
@@ -119,7 +121,8 @@ pub fn slow_disks(overview: &Overview, shown: &Side) -> Vec<Problem> {
         } else {
             "Look for other programs on that disk, or give the log one of its own with --wal-dir."
         };
-        let took = words::duration(witness.probe.slow_flush_ms?);
+        let took = Some(witness.probe.software.report()?.slow_flush_ms).filter(|ms| *ms > 0)?;
+        let took = words::duration(took.cast_signed());
         let text = format!(
             "{} has a slow disk: the last flushes of its log took {took} each. {remedy}",
             overview.name_of(member_id)
@@ -129,24 +132,40 @@ pub fn slow_disks(overview: &Overview, shown: &Side) -> Vec<Problem> {
     by_member.into_iter().filter_map(problem).collect()
 }
 
+/// Names the members of Holdfast that have returned only their status.
+pub fn unreported(overview: &Overview) -> Vec<String> {
+    let members = overview.readings().filter(|(_, reading)| reading.software.is_unreported());
+    let sentence = |(view, _): (&MemberView, _)| {
+        format!(
+            "{} does not report its memory, its flushes, its quotas of prefixes or the certificates in its files. \
+             Holdfast does so from release 0.2.0 on.",
+            overview.name_of(view.member.id)
+        )
+    };
+    members.map(sentence).collect()
+}
+
 pub fn prefix_quotas(overview: &Overview, shown: &Side) -> Vec<Problem> {
-    let of_holdfast = shown.witnesses.iter().filter(|it| it.probe.is_holdfast);
-    let probes: BTreeMap<u64, &Probe> = of_holdfast.map(|it| (it.id(), &it.probe)).collect();
+    let reports: BTreeMap<u64, &MemberReport> =
+        shown.witnesses.iter().filter_map(|it| Some((it.id(), it.probe.software.report()?))).collect();
 
     let mut problems = Vec::new();
     // A full prefix is the same on all members.
     let mut reported = BTreeSet::new();
-    let mut names_by_rules: BTreeMap<Option<&String>, Vec<String>> = BTreeMap::new();
-    for (member_id, probe) in probes {
+    let mut names_by_rules: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+    for (member_id, report) in reports {
         let name = overview.name_of(member_id);
-        let is_new = |text: &&String| !text.contains("prefix") || reported.insert((*text).clone());
-        let texts = probe
-            .quota_problems
-            .iter()
-            .filter(is_new)
-            .map(|text| format!("{name} {}", words::printable(text)));
-        problems.extend(texts.map(|text| Problem { kind: "prefix_quota", member_id, text }));
-        names_by_rules.entry(probe.quota_rules.as_ref()).or_default().push(name);
+        let quotas = report.quotas.clone().unwrap_or_default();
+        if quotas.is_file_invalid {
+            let text = format!(
+                "{name} cannot use its --quotas-file, and keeps the earlier rules. Its log has the line."
+            );
+            problems.push(Problem { kind: "prefix_quota", member_id, text });
+        }
+        for text in quotas.full_rules.iter().map(full_rule).filter(|text| reported.insert(text.clone())) {
+            problems.push(Problem { kind: "prefix_quota", member_id, text: format!("{name} {text}") });
+        }
+        names_by_rules.entry(quotas.rules_hash).or_default().push(name);
     }
 
     if names_by_rules.len() > 1 {
@@ -159,6 +178,17 @@ pub fn prefix_quotas(overview: &Overview, shown: &Side) -> Vec<Problem> {
         problems.push(Problem { kind: "settings", member_id: 0, text });
     }
     problems
+}
+
+fn full_rule(FullRule { rule, percent, is_enforced }: &FullRule) -> String {
+    let effect = if *is_enforced {
+        format!("New keys that would take it beyond {CREATION_PERCENT} % are refused.")
+    } else {
+        "The rule only warns.".to_owned()
+    };
+    format!(
+        "has a prefix at {percent} % of its quota (rule {rule} of --quotas-file). {effect} `top` names the prefix."
+    )
 }
 
 fn twin(overview: &Overview, witness: &Witness) -> Problem {

@@ -9,6 +9,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 
+use super::etcd_move::EtcdMove;
 use super::findings::{Findings, is_denied};
 use super::overview::Overview;
 use super::problem::Problem;
@@ -42,9 +43,9 @@ pub struct Round<'a> {
 pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findings {
     let mut findings = Findings::default();
     let witnesses = compared(shown);
-    let is_moving = shown.witnesses.iter().any(|it| it.probe.equality.is_some());
+    let is_moving = EtcdMove::of(overview).is_some();
     let bytes_max = if is_moving { MOVING_BYTES_MAX } else { bytes_max };
-    if shown.witnesses.iter().any(|it| it.probe.equality == Some(Equality::Unknown)) {
+    if shown.witnesses.iter().any(|it| it.probe.software.equality() == Some(Equality::Unknown)) {
         findings.unchecked.push("A member has not compared its data with that of etcd yet.".to_owned());
     }
     if witnesses.len() < 2 {
@@ -74,11 +75,12 @@ pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findi
 /// The endpoints whose members have applied all that was committed. The others are reported for that.
 fn compared(shown: &Side) -> Vec<&Witness> {
     let mut all: Vec<&Witness> = Vec::new();
-    for witness in shown.witnesses.iter().filter(|it| it.confirmed().is_some() && it.probe.equality.is_none())
+    for witness in
+        shown.witnesses.iter().filter(|it| it.confirmed().is_some() && it.probe.software.equality().is_none())
     {
         // A proxy hides the program, so its hash would not be comparable.
-        let is_direct = |other: &Witness| other.id() == witness.id() && other.probe.is_holdfast;
-        let is_proxy = !witness.probe.is_holdfast && shown.witnesses.iter().any(is_direct);
+        let is_direct = |other: &Witness| other.id() == witness.id() && other.probe.software.is_holdfast();
+        let is_proxy = !witness.probe.software.is_holdfast() && shown.witnesses.iter().any(is_direct);
         if !is_proxy && !all.iter().any(|it| is_same_address(&it.probe.endpoint, &witness.probe.endpoint)) {
             all.push(witness);
         }
@@ -160,7 +162,8 @@ impl Round<'_> {
             let header = response.header.unwrap_or(witness.header);
             let revision = if self.revision == 0 { header.revision } else { self.revision };
             let Witness { probe, status, .. } = witness;
-            let basis = (probe.is_holdfast, status.version.clone(), revision, response.compact_revision);
+            let basis =
+                (probe.software.is_holdfast(), status.version.clone(), revision, response.compact_revision);
             let name =
                 format!("{} at {}", overview.name_of(header.member_id), plain(probe.endpoint.as_bytes()));
             hashes.entry(basis).or_default().entry(response.hash).or_default().insert(name);

@@ -109,6 +109,7 @@ impl Observer {
         ));
         found.problems.extend(findings::slow_disks(&overview, &shown));
         found.problems.extend(findings::prefix_quotas(&overview, &shown));
+        found.unchecked.extend(findings::unreported(&overview));
         found.append(settings::compare(&overview, &past));
         found.append(findings::reads(&overview, &shown, past.heartbeat()));
         found.append(past.findings(&overview));

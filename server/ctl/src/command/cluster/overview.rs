@@ -1,13 +1,13 @@
 //! The state of a cluster, put together from what its endpoints have reported.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
-use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
 
-use super::problem::{Problem, expiring_files, memory_shortages, problems};
+use super::problem::{Problem, problems};
 use crate::output::screen::plain;
-use crate::probe::{ClockOffset, Probe};
+use crate::probe::{ClockOffset, Probe, ProbeError, Software};
 
 pub(super) const DAY_SECONDS: i64 = 24 * 60 * 60;
 
@@ -30,22 +30,29 @@ pub struct Overview {
 #[derive(Clone, Debug)]
 pub struct MemberView {
     pub member: pb::Member,
-    /// Errors: why the member does not respond. Empty if it has never started.
-    pub report: Result<Report, String>,
+    pub reading: Result<Reading, Silence>,
 }
 
+/// Why none of a member's client URLs has led to it.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub enum Silence {
+    Unstarted,
+    NoUrl,
+    AtUrls(Vec<(String, ProbeError)>),
+}
+
+/// What was read from a member that responds.
+#[derive(Clone, Debug)]
+pub struct Reading {
     pub endpoint: String,
     pub status: pb::StatusResponse,
-    /// Holdfast counts only its data against the quota. etcd counts its whole file, until it is defragmented.
-    pub is_holdfast: bool,
-    /// `None`: the member does not follow etcd.
-    pub equality: Option<Equality>,
+    pub software: Software,
     /// Number of committed entries that the member has not applied.
     pub lag: u64,
     /// Days until the certificate expires; less than 0 if it has expired. `None`: no TLS.
     pub certificate_days: Option<i64>,
+    /// The same time in seconds since 1970.
+    pub certificate_end_s: Option<i64>,
     pub clock: Option<ClockOffset>,
 }
 
@@ -69,11 +76,11 @@ impl Overview {
             .max_by_key(|status| status.raft_term);
         let members = list.members.iter().map(|member| MemberView {
             member: member.clone(),
-            report: probes
+            reading: probes
                 .iter()
-                .filter_map(|probe| Report::of(member, probe, newest, at_unix_ms))
+                .filter_map(|probe| Reading::of(member, probe, newest, at_unix_ms))
                 // A proxy hides which server responds.
-                .min_by_key(|report| !report.is_holdfast)
+                .min_by_key(|reading| !reading.software.is_holdfast())
                 .ok_or_else(|| silence(member, &list.members, probes)),
         });
         let mut members: Vec<MemberView> = members.collect();
@@ -91,10 +98,13 @@ impl Overview {
             alarms: statuses().flat_map(|status| &status.errors).filter_map(|error| alarm(error)).collect(),
             problems: Vec::new(),
         };
-        overview.problems =
-            [problems(&overview), memory_shortages(&overview, probes), expiring_files(&overview, probes)]
-                .concat();
+        overview.problems = problems(&overview);
         overview
+    }
+
+    /// The members that respond.
+    pub fn readings(&self) -> impl Iterator<Item = (&MemberView, &Reading)> {
+        self.members.iter().filter_map(|view| Some((view, view.reading.as_ref().ok()?)))
     }
 
     /// The name of a member for people. It contains the id if the name does not identify the member.
@@ -109,10 +119,10 @@ impl Overview {
 
 impl MemberView {
     pub fn role(&self, leader: u64) -> &'static str {
-        match &self.report {
-            Err(_) if is_unstarted(&self.member) => "unstarted",
+        match &self.reading {
+            Err(Silence::Unstarted) => "unstarted",
             Err(_) => "no reply",
-            Ok(report) if report.status.leader == 0 => "no leader",
+            Ok(reading) if reading.status.leader == 0 => "no leader",
             Ok(_) if self.member.is_learner => "learner",
             Ok(_) if self.member.id == leader => "leader",
             Ok(_) => "follower",
@@ -120,19 +130,18 @@ impl MemberView {
     }
 }
 
-impl Report {
-    /// The bytes that count against the quota.
+impl Reading {
+    /// The bytes that count against the quota. etcd counts its whole file, until it is defragmented.
     pub fn quota_used_bytes(&self) -> i64 {
-        if self.is_holdfast { self.status.db_size_in_use } else { self.status.db_size }
+        if self.software.is_holdfast() { self.status.db_size_in_use } else { self.status.db_size }
     }
 
     /// `None`: the member has not responded at this endpoint. `newest`: the last committed entry that any member knows.
-    fn of(member: &pb::Member, probe: &Probe, newest: u64, at_unix_ms: i64) -> Option<Report> {
+    fn of(member: &pb::Member, probe: &Probe, newest: u64, at_unix_ms: i64) -> Option<Reading> {
         let status = probe.status.as_ref().ok().filter(|_| id_of(probe) == Some(member.id))?.clone();
-        Some(Report {
+        Some(Reading {
             endpoint: probe.endpoint.clone(),
-            is_holdfast: probe.is_holdfast,
-            equality: probe.equality,
+            software: probe.software.clone(),
             // Releases before 3.4 do not report the applied entry.
             lag: match status.raft_applied_index {
                 0 => newest.saturating_sub(status.raft_index),
@@ -141,6 +150,7 @@ impl Report {
             certificate_days: probe
                 .certificate_end_s
                 .map(|end| (end - at_unix_ms / 1000).div_euclid(DAY_SECONDS)),
+            certificate_end_s: probe.certificate_end_s,
             clock: probe.clock,
             status,
         })
@@ -156,33 +166,47 @@ fn id_of(probe: &Probe) -> Option<u64> {
     Some(probe.status.as_ref().ok()?.header?.member_id)
 }
 
-/// Why none of the member's client URLs has led to it.
-fn silence(member: &pb::Member, members: &[pb::Member], probes: &[Probe]) -> String {
+fn silence(member: &pb::Member, members: &[pb::Member], probes: &[Probe]) -> Silence {
     if is_unstarted(member) {
-        return String::new();
+        return Silence::Unstarted;
     }
     if member.client_ur_ls.is_empty() {
-        return "it advertises no URL for clients".to_owned();
+        return Silence::NoUrl;
     }
-    let reasons = member.client_ur_ls.iter().map(|url| {
+
+    let errors = member.client_ur_ls.iter().map(|url| {
         let probe = probes.iter().find(|probe| probe.endpoint == *url);
-        let why = match probe.map(|probe| (&probe.status, id_of(probe))) {
-            Some((Err(why), _)) => why.to_string(),
+        let error = match probe.map(|probe| (&probe.status, id_of(probe))) {
+            Some((Err(error), _)) => error.clone(),
             Some((Ok(_), Some(id))) => {
                 let other = members.iter().find(|other| other.id == id);
-                let name = other.map_or_else(|| format!("{id:x}"), |other| plain(other.name.as_bytes()));
-                format!("the member that responds there is {name}")
+                ProbeError::OtherMember(
+                    other.map_or_else(|| format!("{id:x}"), |other| plain(other.name.as_bytes())),
+                )
             }
-            _ => "no response".to_owned(),
+            _ => ProbeError::NoResponse,
         };
-        format!("{}: {why}", plain(url.as_bytes()))
+        (url.clone(), error)
     });
-    reasons.collect::<Vec<_>>().join("; ")
+    Silence::AtUrls(errors.collect())
+}
+
+impl fmt::Display for Silence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Silence::Unstarted => Ok(()),
+            Silence::NoUrl => f.write_str("it advertises no URL for clients"),
+            Silence::AtUrls(errors) => {
+                let each = errors.iter().map(|(url, error)| format!("{}: {error}", plain(url.as_bytes())));
+                f.write_str(&each.collect::<Vec<_>>().join("; "))
+            }
+        }
+    }
 }
 
 /// Reads an alarm in a status response, in protobuf's text format: `memberID:1 alarm:NOSPACE`. The format
 /// omits the id 0, which stands for the whole cluster.
-fn alarm(error: &str) -> Option<(u64, String)> {
+pub(super) fn alarm(error: &str) -> Option<(u64, String)> {
     let field = |name: &str| error.split_whitespace().find_map(|part| part.strip_prefix(name));
     Some((field("memberID:").map_or(Ok(0), str::parse).ok()?, field("alarm:")?.to_owned()))
 }

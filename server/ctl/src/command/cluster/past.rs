@@ -16,6 +16,7 @@ use holdfast_incident::{Entry, Event, Timeline, words};
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::etcd_move::EtcdMove;
 use super::findings::{Findings, is_denied};
 use super::overview::{MemberView, Overview};
 use super::problem::Problem;
@@ -71,7 +72,9 @@ impl Past {
         let witness = |view: &MemberView| {
             let own = shown.witnesses.iter().filter(|it| it.id() == view.member.id);
             // Another endpoint may be a proxy for several members.
-            own.max_by_key(|it| (it.probe.is_holdfast, view.member.client_ur_ls.contains(&it.probe.endpoint)))
+            own.max_by_key(|it| {
+                (it.probe.software.is_holdfast(), view.member.client_ur_ls.contains(&it.probe.endpoint))
+            })
         };
         let witnesses: Vec<&Witness> = overview.members.iter().filter_map(witness).collect();
         let mut past = Past::default();
@@ -196,7 +199,7 @@ impl Past {
         let losses = others().filter_map(|it| it.losses.get(&id)).max().copied().unwrap_or(0);
         // A restart of all members clears their counters, but causes an election.
         let terms =
-            overview.members.iter().filter_map(|view| Some(view.report.as_ref().ok()?.status.raft_term));
+            overview.members.iter().filter_map(|view| Some(view.reading.as_ref().ok()?.status.raft_term));
         let may_all_restart = others().all(|it| it.uptime_ms <= WINDOW_MS)
             && terms.max().is_some_and(|term| term >= FIRST_TERM + CRASHES_MIN as u64);
         if losses >= CRASHES_MIN || may_all_restart {
@@ -208,11 +211,14 @@ impl Past {
 
     /// The members that run, but from which this one receives nothing. A member without a leader is reported for that.
     fn silence(&self, overview: &Overview, id: u64) -> Option<String> {
+        // Followers of etcd send each other nothing.
+        if EtcdMove::of(overview).is_some() {
+            return None;
+        }
+
         let current_run = |id: u64| {
-            let report = overview.members.iter().find(|view| view.member.id == id)?.report.as_ref().ok()?;
-            // Followers of etcd send each other nothing.
-            let entries =
-                self.timelines.get(&id).filter(|_| report.status.leader != 0 && report.equality.is_none())?;
+            let reading = overview.members.iter().find(|view| view.member.id == id)?.reading.as_ref().ok()?;
+            let entries = self.timelines.get(&id).filter(|_| reading.status.leader != 0)?;
             let start = entries.iter().rposition(|entry| matches!(entry.event, Event::Started(_)))?;
             Some(&entries[start..])
         };
@@ -316,7 +322,7 @@ fn series(times_ms: impl Iterator<Item = i64>, count_min: usize) -> Option<(usiz
 /// The entries of a member, or why it has none for this user. Errors: the request has failed for another reason.
 async fn timeline(witness: &Witness) -> Result<Result<Vec<Entry>, &'static str>, CallError> {
     const NONE: &str = "its server has no timeline";
-    if !witness.probe.is_holdfast {
+    if !witness.probe.software.is_holdfast() {
         return Ok(Err(NONE));
     }
     let response: TimelineResponse =

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration;
-use holdfast_api::server_info::{BEING_REPLACED, NOT_ADMITTED, NOT_SERVING, WAITS_FOR};
+use holdfast_api::proto::holdfast::v1::memory_shortage::Share;
+use holdfast_api::proto::holdfast::v1::{CertificateEnd, MemberReport, Vacancy, member_fault, wait_verdict};
+use holdfast_api::server_info::NOT_SERVING;
 use holdfast_core::status::Status as Refusal;
 
-use super::overview::{DAY_SECONDS, MemberView, Overview, Report, is_unstarted};
+use super::overview::{DAY_SECONDS, MemberView, Overview, Reading, Silence, alarm};
 use crate::go::humanize;
 use crate::output::screen::plain;
-use crate::probe::{ClockOffset, NO_LEADER_FOR_LOGIN, Probe};
+use crate::probe::{ClockOffset, ProbeError};
 
 /// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.
 const QUOTA_PERCENT_MAX: i64 = 80;
@@ -20,16 +22,6 @@ const CERTIFICATE_DAYS_MIN: i64 = 30;
 const LAG_MAX: u64 = 5000;
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/probing_status.go, which logs a larger difference between members.
 const CLOCKS_APART_MAX_MS: i64 = 1000;
-
-/// A part of the sentence of each member that doubts its log.
-const MAY_LACK_WRITES: &str = "may lack acknowledged writes";
-
-/// The kinds of problems that a member describes itself, each with the beginning of its sentences in a status.
-const DESCRIBED: [(&str, &str); 3] = [
-    ("waiting", WAITS_FOR),
-    ("history", "this member refuses "),
-    ("damage", "the log of this member is damaged"),
-];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -48,22 +40,25 @@ pub fn problems(overview: &Overview) -> Vec<Problem> {
     all.extend(overview.members.iter().filter_map(|view| no_reply(overview, view)));
     all.extend(overview.members.iter().filter_map(|view| forgotten(overview, view)));
     all.extend(overview.alarms.iter().map(|(member, alarm)| raised(overview, *member, alarm)));
-    for view in &overview.members {
-        let Ok(report) = &view.report else { continue };
+    for (view, reading) in overview.readings() {
+        let member_id = view.member.id;
         let texts = [
-            ("no_leader", cut_off(overview, report)),
-            ("error", reported_errors(report)),
-            ("quota", quota(overview, view.member.id, report)),
-            ("lag", lag(report)),
-            ("certificate", certificate(report)),
+            ("no_leader", cut_off(overview, reading)),
+            ("error", other_errors(reading)),
+            ("quota", quota(overview, member_id, reading)),
+            ("memory", memory_shortage(reading)),
+            ("lag", lag(reading)),
+            ("certificate", certificate(reading)),
         ];
-        let name = overview.name_of(view.member.id);
         let found = texts.into_iter().filter_map(|(kind, text)| Some((kind, text?)));
-        all.extend(described(report).chain(found).map(|(kind, text)| Problem {
-            kind,
-            member_id: view.member.id,
-            text: format!("{name} {text}"),
-        }));
+        let files = expiring_files(overview, reading).into_iter().map(|text| ("certificate", text));
+
+        let name = overview.name_of(member_id);
+        for (kind, text) in
+            reading.software.report().into_iter().flat_map(described).chain(found).chain(files)
+        {
+            all.push(Problem { kind, member_id, text: format!("{name} {text}") });
+        }
     }
     all.extend(clocks(overview));
     all
@@ -75,13 +70,15 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
     }
     let voters = || overview.members.iter().filter(|view| !view.member.is_learner);
     let count = voters().count();
-    let running = voters().filter(|view| view.report.is_ok()).count();
+    let running = voters().filter(|view| view.reading.is_ok()).count();
     let majority = count / 2 + 1;
-    let reports = |view: &MemberView, is_meant: fn(&str) -> bool| {
-        view.report.as_ref().is_ok_and(|it| it.status.errors.iter().any(|error| is_meant(error)))
-    };
-    let in_doubt = voters().filter(|view| reports(view, |error| error.contains(MAY_LACK_WRITES))).count();
-    let has_refusal = voters().any(|view| reports(view, |error| described_kind(error) == Some("history")));
+    let readings = || voters().filter_map(|view| view.reading.as_ref().ok());
+    let reports = || readings().filter_map(|reading| reading.software.report());
+    let verdicts = reports().filter_map(|report| report.verdict.as_ref());
+    let in_doubt = verdicts.filter(|verdict| verdict.kind() == wait_verdict::Kind::Doubt).count();
+    let has_refusal =
+        reports().flat_map(|it| &it.faults).any(|it| it.kind() == member_fault::Kind::RefusedMember);
+    let has_unknown_error = readings().any(|it| it.software.is_unreported() && other_errors(it).is_some());
 
     let advice = if running < majority {
         format!(
@@ -91,6 +88,8 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
     } else if has_refusal {
         "Enough members respond, but some refuse each other. They name the reasons and the next step below."
             .to_owned()
+    } else if has_unknown_error {
+        "Enough members respond, but some may be unable to vote. Their errors follow below.".to_owned()
     } else if in_doubt > 0 {
         format!(
             "{running} of {count} voting members respond, but only {} can vote, and {majority} must. The others name \
@@ -113,45 +112,44 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
 }
 
 fn no_reply(overview: &Overview, view: &MemberView) -> Option<Problem> {
-    let why = view.report.as_ref().err()?;
+    let silence = view.reading.as_ref().err()?;
     let member_id = view.member.id;
-    if is_unstarted(&view.member) {
-        let url = plain(view.member.peer_ur_ls.join(",").as_bytes());
-        let text = format!(
-            "The member {member_id:x} at {url} was added and has never started. Start it, or remove it with \
-             `member remove {member_id:x}`."
-        );
-        return Some(Problem { kind: "unstarted", member_id, text });
-    }
-    if why.contains(NOT_ADMITTED) {
-        let text = format!("{} does not serve: {NOT_ADMITTED}.", overview.name_of(member_id));
-        return Some(Problem { kind: "waiting", member_id, text });
-    }
-    if why.contains(BEING_REPLACED) {
-        let text = format!(
-            "{} does not serve: {BEING_REPLACED}. Its log names the file.",
-            overview.name_of(member_id)
-        );
-        return Some(Problem { kind: "damage", member_id, text });
-    }
-    if why.contains(NO_LEADER_FOR_LOGIN) {
-        let text = format!(
-            "{} runs, but knows no leader, and so cannot check the login. Its log and its /readyz name the reason.",
-            overview.name_of(member_id)
-        );
-        return Some(Problem { kind: "no_leader", member_id, text });
-    }
-    let text = format!("{} does not respond. {why}.", overview.name_of(member_id));
-    Some(Problem { kind: "no_reply", member_id, text })
+    let errors = match silence {
+        Silence::Unstarted => {
+            let url = plain(view.member.peer_ur_ls.join(",").as_bytes());
+            let text = format!(
+                "The member {member_id:x} at {url} was added and has never started. Start it, or remove it with \
+                 `member remove {member_id:x}`."
+            );
+            return Some(Problem { kind: "unstarted", member_id, text });
+        }
+        Silence::NoUrl => &[][..],
+        Silence::AtUrls(errors) => errors,
+    };
+
+    let explained = errors.iter().find_map(|(_, error)| match error {
+        ProbeError::Vacant(Vacancy::BeingReplaced) => {
+            Some(("damage", format!("does not serve: {error}. Its log names the file.")))
+        }
+        ProbeError::Vacant(_) => Some(("waiting", format!("does not serve: {error}."))),
+        ProbeError::NoLeaderForLogin => Some((
+            "no_leader",
+            "runs, but knows no leader, and so cannot check the login. Its log and its /readyz name the reason."
+                .to_owned(),
+        )),
+        _ => None,
+    });
+    let (kind, text) = explained.unwrap_or_else(|| ("no_reply", format!("does not respond. {silence}.")));
+    Some(Problem { kind, member_id, text: format!("{} {text}", overview.name_of(member_id)) })
 }
 
 /// A member that may have been left out on the way back to etcd. It takes the others for stopped, and says so.
 fn forgotten(overview: &Overview, view: &MemberView) -> Option<Problem> {
-    let report = view.report.as_ref().ok()?;
-    let leader = overview.members.iter().find(|view| view.member.id == overview.leader)?;
-    let etcd_leads = !leader.report.as_ref().ok()?.is_holdfast;
+    let reading = view.reading.as_ref().ok()?;
+    let (_, leader) = overview.readings().find(|(view, _)| view.member.id == overview.leader)?;
+    let etcd_leads = !leader.software.is_holdfast();
     // In a move from etcd, a member reports its equality only after it has reached the leader.
-    let is_alone = report.is_holdfast && report.status.leader == 0 && report.equality.is_none();
+    let is_alone = reading.status.leader == 0 && reading.software.report()?.etcd_equality.is_none();
 
     (etcd_leads && is_alone).then(|| {
         let name = overview.name_of(view.member.id);
@@ -186,10 +184,10 @@ fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
     Problem { kind: "alarm", member_id, text }
 }
 
-fn cut_off(overview: &Overview, report: &Report) -> Option<String> {
-    let is_cut_off = overview.leader != 0 && report.status.leader == 0;
-    let is_explained = |error: &String| error.starts_with(WAITS_FOR) && error != NOT_SERVING;
-    (is_cut_off && !report.status.errors.iter().any(is_explained)).then(|| {
+fn cut_off(overview: &Overview, reading: &Reading) -> Option<String> {
+    let is_cut_off = overview.leader != 0 && reading.status.leader == 0;
+    let is_explained = reading.software.report().is_some_and(|it| it.verdict.is_some());
+    (is_cut_off && !is_explained).then(|| {
         "knows no leader, while others do. It has just started, or the connections between it and the others fail or \
          are too slow: its log names the URLs that fail."
             .to_owned()
@@ -197,101 +195,98 @@ fn cut_off(overview: &Overview, report: &Report) -> Option<String> {
 }
 
 /// The problems that the member describes itself, with their kinds.
-fn described(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
-    report.status.errors.iter().filter_map(|error| {
-        let kind = described_kind(error)?;
-        let sentence = plain(error.trim_end_matches('.').as_bytes());
-        Some((kind, format!("reports: {sentence}.")))
-    })
+fn described(report: &MemberReport) -> Vec<(&'static str, String)> {
+    let mut all = Vec::new();
+    if let Some(verdict) = &report.verdict {
+        let separator = if verdict.next_step.is_empty() { "" } else { "; " };
+        all.push(("waiting", format!("{}{separator}{}", verdict.reason, verdict.next_step)));
+    }
+    for fault in &report.faults {
+        let kind = match fault.kind() {
+            member_fault::Kind::Other => "error",
+            member_fault::Kind::RefusedMember => "history",
+            member_fault::Kind::DamagedLog => "damage",
+        };
+        all.push((kind, fault.text.clone()));
+    }
+    if report.is_starting {
+        all.push(("waiting", NOT_SERVING.to_owned()));
+    }
+
+    all.into_iter().map(|(kind, text)| (kind, format!("reports: {}.", plain(text.as_bytes())))).collect()
 }
 
-fn described_kind(error: &str) -> Option<&'static str> {
-    DESCRIBED.iter().find(|(_, beginning)| error.starts_with(beginning)).map(|(kind, _)| *kind)
-}
+/// The errors in the status of a server without a report, except for those that etcd defines.
+fn other_errors(reading: &Reading) -> Option<String> {
+    if reading.software.report().is_some() {
+        return None;
+    }
 
-/// Errors in the status that have no kind of their own.
-fn reported_errors(report: &Report) -> Option<String> {
-    let errors =
-        report.status.errors.iter().filter(|error| described_kind(error).is_none()).map(|error| error.trim());
-    let others = errors.filter(|error| !error.contains("alarm:") && *error != Refusal::NoLeader.text());
+    let errors = reading.status.errors.iter().map(|error| error.trim());
+    let others = errors.filter(|error| alarm(error).is_none() && *error != Refusal::NoLeader.text());
     let others: Vec<String> = others.map(|error| plain(error.as_bytes())).collect();
     (!others.is_empty()).then(|| format!("reports: {}.", others.join("; ")))
 }
 
 /// The used part of the quota in percent. `None`: the member does not report its quota, or has none.
-pub fn quota_percent(report: &Report) -> Option<i64> {
-    report.quota_used_bytes().saturating_mul(100).checked_div(report.status.db_size_quota)
+pub fn quota_percent(reading: &Reading) -> Option<i64> {
+    reading.quota_used_bytes().saturating_mul(100).checked_div(reading.status.db_size_quota)
 }
 
-fn quota(overview: &Overview, member_id: u64, report: &Report) -> Option<String> {
-    let percent = quota_percent(report).filter(|percent| *percent > QUOTA_PERCENT_MAX)?;
+fn quota(overview: &Overview, member_id: u64, reading: &Reading) -> Option<String> {
+    let percent = quota_percent(reading).filter(|percent| *percent > QUOTA_PERCENT_MAX)?;
     if overview.alarms.contains(&(member_id, "NOSPACE".to_owned())) {
         return None;
     }
     let size = |bytes: i64| humanize::bytes(bytes.cast_unsigned());
-    let used = size(report.quota_used_bytes());
-    let limit = size(report.status.db_size_quota);
-    let defrag = if report.is_holdfast { "" } else { ", then run `defrag`" };
+    let used = size(reading.quota_used_bytes());
+    let limit = size(reading.status.db_size_quota);
+    let defrag = if reading.software.is_holdfast() { "" } else { ", then run `defrag`" };
     Some(format!(
         "uses {percent} % of its quota ({used} of {limit}). When it is full, writes fail. Delete keys and compact old \
          revisions{defrag}, or raise --quota-backend-bytes."
     ))
 }
 
-pub(super) fn memory_shortages(overview: &Overview, probes: &[Probe]) -> Vec<Problem> {
-    let shortage = |view: &MemberView| {
-        let endpoint = &view.report.as_ref().ok()?.endpoint;
-        let parts = probes.iter().find(|probe| probe.endpoint == *endpoint)?.memory_shortage.as_ref()?;
-        let advice = if parts.contains("for clients") {
+fn memory_shortage(reading: &Reading) -> Option<String> {
+    let shortage = reading.software.report()?.memory_shortage.as_ref()?;
+    let advice = match shortage.share() {
+        Share::Clients => {
             "the client that holds most is refused, or disconnected. `top` names it, and `client block` stops it."
-        } else {
+        }
+        Share::Data => {
             "it refuses what would add to it. Reduce the largest part, or raise the memory limit. With \
              --auto-free-space, members compact their history by themselves."
-        };
-        let text = format!(
-            "{} uses {}. When that is full, {advice}",
-            overview.name_of(view.member.id),
-            plain(parts.as_bytes())
-        );
-        Some(Problem { kind: "memory", member_id: view.member.id, text })
+        }
     };
-    overview.members.iter().filter_map(shortage).collect()
+    Some(format!("uses {}. When that is full, {advice}", plain(shortage.detail.as_bytes())))
 }
 
-fn lag(report: &Report) -> Option<String> {
-    (report.lag > LAG_MAX).then(|| {
+fn lag(reading: &Reading) -> Option<String> {
+    (reading.lag > LAG_MAX).then(|| {
         format!(
             "lags by {} entries of the log. Its disk or network is slower than the others', or it has just started.",
-            report.lag
+            reading.lag
         )
     })
 }
 
-fn certificate(report: &Report) -> Option<String> {
-    let days = report.certificate_days.filter(|days| *days < CERTIFICATE_DAYS_MIN)?;
+fn certificate(reading: &Reading) -> Option<String> {
+    let days = reading.certificate_days.filter(|days| *days < CERTIFICATE_DAYS_MIN)?;
     Some(format!("has a certificate that {}", expiry(days, "Clients")))
 }
 
 /// The certificates that a connection to the client port does not show, such as those of peers and of authorities.
-pub(super) fn expiring_files(overview: &Overview, probes: &[Probe]) -> Vec<Problem> {
+fn expiring_files(overview: &Overview, reading: &Reading) -> Vec<String> {
     let mut all = Vec::new();
-    for view in &overview.members {
-        let is_own =
-            |probe: &&Probe| view.report.as_ref().is_ok_and(|report| report.endpoint == probe.endpoint);
-        let Some(probe) = probes.iter().find(is_own) else { continue };
-
-        for (flag, end_s) in &probe.file_ends_s {
-            let days = end_s.saturating_sub(overview.at_unix_ms / 1000).div_euclid(DAY_SECONDS);
-            let is_shown = flag == "--cert-file" && probe.certificate_end_s == Some(*end_s);
-            if days < CERTIFICATE_DAYS_MIN && !is_shown {
-                let name = overview.name_of(view.member.id);
-                let flag = plain(flag.as_bytes());
-                let text = format!(
-                    "{name} has a certificate in {flag} that {}",
-                    expiry(days, "Members and clients")
-                );
-                all.push(Problem { kind: "certificate", member_id: view.member.id, text });
-            }
+    for CertificateEnd { flag, end_unix_s } in
+        reading.software.report().iter().flat_map(|it| &it.certificates)
+    {
+        let days = end_unix_s.saturating_sub(overview.at_unix_ms / 1000).div_euclid(DAY_SECONDS);
+        let is_shown = flag == "--cert-file" && reading.certificate_end_s == Some(*end_unix_s);
+        if days < CERTIFICATE_DAYS_MIN && !is_shown {
+            let flag = plain(flag.as_bytes());
+            all.push(format!("has a certificate in {flag} that {}", expiry(days, "Members and clients")));
         }
     }
     all
@@ -309,7 +304,7 @@ fn expiry(days: i64, users: &str) -> String {
 
 /// The two clocks that differ most.
 fn clocks(overview: &Overview) -> Option<Problem> {
-    let clock = |view: &MemberView| Some((view.member.id, view.report.as_ref().ok()?.clock?));
+    let clock = |view: &MemberView| Some((view.member.id, view.reading.as_ref().ok()?.clock?));
     let clocks: Vec<(u64, ClockOffset)> = overview.members.iter().filter_map(clock).collect();
     let pairs = clocks.iter().enumerate().flat_map(|(at, (one, clock))| {
         clocks[at + 1..].iter().map(move |(other, its)| (clock.apart_ms(*its), *one, *other))

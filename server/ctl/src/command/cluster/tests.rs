@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::MemberReport;
 use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::event::{CampaignReason, Run};
@@ -16,7 +17,7 @@ use super::past::{Counters, Past};
 use super::settings;
 use super::split::{self, Side};
 use super::witness::{Read, Witness};
-use crate::probe::Probe;
+use crate::probe::{Probe, Software};
 
 /// An endpoint, as `ADDRESS ID MEMBERS LEADER TERM REVISION`. Each id is a digit. With the leader 0, there is no read.
 /// The log has ten entries more than the revision.
@@ -44,13 +45,7 @@ fn witness(text: &str) -> Witness {
     let probe = Probe {
         endpoint: format!("{address}:1"),
         status: Ok(status.clone()),
-        is_holdfast: true,
-        equality: None,
-        memory_shortage: None,
-        quota_rules: None,
-        quota_problems: Vec::new(),
-        slow_flush_ms: None,
-        file_ends_s: [].into(),
+        software: Software::Holdfast(Box::default()),
         certificate_end_s: None,
         clock: None,
     };
@@ -333,7 +328,8 @@ fn settings_differ_only_between_current_runs_that_record_them() {
 #[test]
 fn leader_with_a_slow_disk_should_hand_over() {
     let mut witnesses = HEALTHY.map(witness);
-    witnesses[..2].iter_mut().for_each(|witness| witness.probe.slow_flush_ms = Some(400));
+    let slow = Software::Holdfast(Box::new(MemberReport { slow_flush_ms: 400, ..MemberReport::default() }));
+    witnesses[..2].iter_mut().for_each(|witness| witness.probe.software = slow.clone());
 
     let (overview, shown, _) = look(witnesses.into());
     let problems = findings::slow_disks(&overview, &shown);

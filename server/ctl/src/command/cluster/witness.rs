@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{CallError, Client, ConnectError, Endpoint, LoginMethod};
 use holdfast_core::status::Status as Refusal;
 use prost::Message;
@@ -119,7 +118,7 @@ impl Witness {
 
     /// A member serves no keys until a majority has confirmed its start.
     pub fn serves_keys(&self) -> bool {
-        self.confirmed().is_some() || !self.status.errors.iter().any(|error| error == NOT_SERVING)
+        self.confirmed().is_some() || !self.probe.software.is_starting()
     }
 
     /// The status after a linearizable read.

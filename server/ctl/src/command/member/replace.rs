@@ -302,14 +302,14 @@ fn is_passing(error: &CallError) -> bool {
 /// Checks that the old member has stopped, and that the others are a majority even with a new voter that is down. The
 /// cluster refuses the addition otherwise, but only after the removal.
 fn check_cluster(overview: &Overview, old_id: u64) -> Result<(), ReplaceError> {
-    if overview.members.iter().any(|view| view.member.id == old_id && view.report.is_ok()) {
+    if overview.members.iter().any(|view| view.member.id == old_id && view.reading.is_ok()) {
         return Err(ReplaceError::Running(overview.name_of(old_id)));
     }
 
     let voters =
         || overview.members.iter().filter(|view| !view.member.is_learner && view.member.id != old_id);
     let follows =
-        |view: &&MemberView| view.report.as_ref().is_ok_and(|it| it.status.leader == overview.leader);
+        |view: &&MemberView| view.reading.as_ref().is_ok_and(|it| it.status.leader == overview.leader);
     let healthy = voters().filter(follows).count();
     let count = voters().count();
     // A single voter may always add a member.

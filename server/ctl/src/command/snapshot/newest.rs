@@ -4,7 +4,6 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
@@ -24,13 +23,12 @@ pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<Stri
     let (histories, probes) = Observer::new(client, timeouts).given_histories().await;
 
     let mut found = Vec::new();
-    for Probe { endpoint, status, .. } in probes {
-        let is_waiting = status.as_ref().is_ok_and(|status| status.errors.iter().any(|it| it == NOT_SERVING));
+    for Probe { endpoint, status, software, .. } in probes {
         match status.map(|status| (status.raft_applied_index, status.header.unwrap_or_default())) {
             Err(why) => {
                 print_error_line(&format!("{endpoint} does not respond, and may have newer data: {why}"))
             }
-            Ok((index, _)) if is_waiting => print_error_line(&format!(
+            Ok((index, _)) if software.is_starting() => print_error_line(&format!(
                 "{endpoint} has applied entry {index}, but sends no snapshot, because it has started without a \
                  majority; `holdfastutl snapshot restore` can read its data directory"
             )),

@@ -92,7 +92,7 @@ pub(crate) async fn ask_members<T, F: Future<Output = Result<Response<T>, Status
 ) -> Vec<(String, Result<T, String>)> {
     let silence = || "no response".to_owned();
     let ask = async |view: &MemberView| {
-        let endpoint = &view.report.as_ref().map_err(|_| silence())?.endpoint;
+        let endpoint = &view.reading.as_ref().map_err(|_| silence())?.endpoint;
         let channel = client.channel_to(endpoint).await.map_err(|error| error.to_string())?;
         call(channel).await.map(Response::into_inner).map_err(|status| match status.code() {
             Code::Unimplemented => "its server does not support this".to_owned(),

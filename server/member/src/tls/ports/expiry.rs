@@ -1,15 +1,16 @@
-//! Reports when the certificates of this member expire: in the log, as a metric, and with its status.
+//! Reports when the certificates of this member expire: in the log, as a metric, and in its report.
 //!
 //! The files are read every minute, so that a new certificate is noticed soon. etcd has no such report; its users
 //! notice an expired certificate when members and clients are refused.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_api::tls::Settings;
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_api::tls::files;
+use holdfast_net::host_facts::Expiries;
 use prometheus::{IntGaugeVec, Opts};
 use tracing::warn;
 
@@ -30,18 +31,6 @@ static EXPIRY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 /// Returns the metric, which is registered with those of the member.
 pub fn metric() -> prometheus::Result<IntGaugeVec> {
     Ok(EXPIRY.clone())
-}
-
-/// The times of the metric for one member, by the flags of the files. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Expiries(Arc<Mutex<BTreeMap<String, i64>>>);
-
-impl Expiries {
-    /// The values for `CERTIFICATE_KEY`.
-    pub fn status(&self) -> Vec<String> {
-        let ends = self.0.lock().expect("no holder panics");
-        ends.iter().map(|(flag, end)| format!("{end} {flag}")).collect()
-    }
 }
 
 /// A file with certificates, and the kind of port that uses it.
@@ -102,7 +91,7 @@ impl ExpiryWatch {
             let first_end = certificates.iter().map(end_seconds).min();
             if let Some(end) = first_end {
                 EXPIRY.with_label_values(&[source.port, &source.file]).set(end);
-                self.expiries.0.lock().expect("no holder panics").insert(source.flag.clone(), end);
+                self.expiries.set(source.flag.clone(), end);
             }
             for certificate in
                 certificates.iter().filter(|certificate| self.is_due(&source, certificate, now))
@@ -223,6 +212,6 @@ mod tests {
         watch.check(0);
         let end = end_seconds(&read(&cert_file)[0]);
         assert_eq!(EXPIRY.with_label_values(&["peer", &cert_file]).get(), end);
-        assert!(watch.expiries.status().iter().any(|end| end.ends_with(" --peer-cert-file")));
+        assert!(watch.expiries.list().iter().any(|end| end.flag == "--peer-cert-file"));
     }
 }

@@ -1,11 +1,15 @@
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::{
+    CertificateEnd, MemberFault, MemberReport, Vacancy, WaitVerdict, member_fault, wait_verdict,
+};
 
 use crate::command::cluster::etcd_move::EtcdMove;
+use crate::command::cluster::findings;
 use crate::command::cluster::overview::Overview;
 use crate::output::screen::WIDTH;
 use crate::output::{Lines, Printable as _, Style};
-use crate::probe::{ClockOffset, Probe};
+use crate::probe::{ClockOffset, Probe, ProbeError, Software};
 
 const NOW_S: i64 = 1_800_000_000;
 const DAY_S: i64 = 86_400;
@@ -42,16 +46,18 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
     Probe {
         endpoint: url(id),
         status,
-        is_holdfast: false,
-        equality: None,
-        memory_shortage: None,
-        quota_rules: None,
-        quota_problems: Vec::new(),
-        slow_flush_ms: None,
-        file_ends_s: [].into(),
+        software: Software::Etcd,
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
         clock,
     }
+}
+
+fn holdfast(report: MemberReport) -> Software {
+    Software::Holdfast(Box::new(MemberReport { release: "0.2.0".to_owned(), state_version: 5, ..report }))
+}
+
+fn unreported() -> Software {
+    Software::Unreported { release: "0.1.0".to_owned(), is_starting: false }
 }
 
 fn look(members: Vec<pb::Member>, probes: &[Probe]) -> Overview {
@@ -130,14 +136,14 @@ Needs attention:
 
 #[test]
 fn space_that_a_compaction_has_freed_counts_only_in_etcd() {
-    let problems = |is_holdfast, db_size_in_use| {
+    let problems = |software, db_size_in_use| {
         let status = pb::StatusResponse { db_size: 1_900_000_000, db_size_in_use, ..status(1) };
         let proxy = Probe { endpoint: "10.0.0.9:23790".to_owned(), ..probe(1, Ok(status.clone())) };
-        look(vec![member(1, "m1")], &[proxy, Probe { is_holdfast, ..probe(1, Ok(status)) }]).problems
+        look(vec![member(1, "m1")], &[proxy, Probe { software, ..probe(1, Ok(status)) }]).problems
     };
-    assert_eq!(problems(true, 20_480), []);
-    assert!(problems(false, 20_480)[0].text.contains("then run `defrag`"));
-    let full = &problems(true, 1_800_000_000)[0].text;
+    assert_eq!(problems(unreported(), 20_480), []);
+    assert!(problems(Software::Etcd, 20_480)[0].text.contains("then run `defrag`"));
+    let full = &problems(unreported(), 1_800_000_000)[0].text;
     assert!(full.starts_with("m1 uses 83 % of its quota (1.8 GB of") && !full.contains("defrag"), "{full}");
 }
 
@@ -210,13 +216,16 @@ fn json_has_a_field_for_each_fact() {
 
 #[test]
 fn moving_cluster_shows_its_tolerance_and_the_next_step() {
-    // The first member leads. E: etcd; H: Holdfast; ?: Holdfast before a comparison; !: with other data; -: down.
+    // The first member leads. E: etcd; H: Holdfast; ?: Holdfast before a comparison; !: with other data; -: down;
+    // o: Holdfast without a report.
     for (programs, tolerated, next) in [
         ("EEH", (0, 1), "Now stop m2"),
         ("EHH", (1, 1), "Save a backup, stop m1"),
         ("EH-", (0, 0), "Repair"),
         ("EH?", (1, 1), "Wait until m3"),
         ("E~", (0, 0), "Save a backup, stop m1"),
+        ("EHo", (1, 1), "Use the holdfastctl"),
+        ("EEo", (0, 1), "Use the holdfastctl"),
         ("EE!", (0, 1), "Do not continue"),
         ("EEEEH", (1, 2), "Now stop m2"),
         ("EHHEE", (0, 2), "Now stop m4"),
@@ -226,14 +235,17 @@ fn moving_cluster_shows_its_tolerance_and_the_next_step() {
         let probes = (1..).zip(programs.chars()).map(|(id, program)| {
             let equality = match program {
                 '-' => return probe(id, Err("down".to_owned())),
-                'E' => None,
-                'H' => Some(Equality::Equal { seconds: 60, writes: 7 }),
-                '~' => Some(Equality::Deferred),
-                '!' => Some(Equality::Different),
-                _ => Some(Equality::Unknown),
+                'E' => return probe(id, Ok(status(id))),
+                'o' => return Probe { software: unreported(), ..probe(id, Ok(status(id))) },
+                'H' => Equality::Equal { seconds: 60, writes: 7 },
+                '~' => Equality::Deferred,
+                '!' => Equality::Different,
+                _ => Equality::Unknown,
             };
-            assert_eq!(equality.map(|it| Equality::parse(&it.to_string())), equality);
-            Probe { is_holdfast: equality.is_some(), equality, ..probe(id, Ok(status(id))) }
+            let software =
+                holdfast(MemberReport { etcd_equality: Some(equality.into()), ..MemberReport::default() });
+            assert_eq!(software.equality(), Some(equality));
+            Probe { software, ..probe(id, Ok(status(id))) }
         });
         let members = (1..=programs.len() as u64).map(|id| member(id, &format!("m{id}"))).collect();
         let overview = look(members, &probes.collect::<Vec<_>>());
@@ -244,42 +256,78 @@ fn moving_cluster_shows_its_tolerance_and_the_next_step() {
 }
 
 #[test]
-fn a_problem_that_a_member_describes_is_shown_once_with_its_sentence() {
-    for (kind, leader, sentence) in [
-        ("waiting", 0, "this member waits for m3, which may have a later entry"),
-        ("history", 1, "this member refuses m3, whose data is older"),
-        ("damage", 1, "the log of this member is damaged in wal/1.wal"),
+fn kind_of_a_problem_does_not_depend_on_its_words() {
+    let verdict = Some(WaitVerdict { kind: 0, reason: "a".to_owned(), next_step: "b".to_owned() });
+    let fault = |kind| MemberReport {
+        faults: vec![MemberFault { kind, text: "a; b".to_owned() }],
+        ..Default::default()
+    };
+    for (kind, leader, software) in [
+        ("waiting", 0, holdfast(MemberReport { verdict, ..MemberReport::default() })),
+        ("history", 1, holdfast(fault(member_fault::Kind::RefusedMember.into()))),
+        ("damage", 1, holdfast(fault(member_fault::Kind::DamagedLog.into()))),
+        // A kind that only a later release knows.
+        ("error", 1, holdfast(fault(99))),
+        ("error", 1, unreported()),
     ] {
-        let second = pb::StatusResponse { leader, errors: vec![sentence.to_owned()], ..status(2) };
-        let probes = [probe(1, Ok(status(1))), probe(2, Ok(second))];
+        let second = pb::StatusResponse { leader, errors: vec!["a; b".to_owned()], ..status(2) };
+        let first = Probe { software: unreported(), ..probe(1, Ok(status(1))) };
+        let probes = [first, Probe { software, ..probe(2, Ok(second)) }];
 
         let problems = look(vec![member(1, "m1"), member(2, "m2")], &probes).problems;
-        assert_eq!(
-            problems,
-            [super::Problem { kind, member_id: 2, text: format!("m2 reports: {sentence}.") }]
-        );
+        assert_eq!(problems, [super::Problem { kind, member_id: 2, text: "m2 reports: a; b.".to_owned() }]);
+    }
+}
+
+#[test]
+fn host_without_a_member_is_shown_with_its_reason() {
+    for (vacancy, kind) in [(Vacancy::BeingReplaced, "damage"), (Vacancy::NotAdmitted, "waiting")] {
+        let vacant = Probe { status: Err(ProbeError::Vacant(vacancy)), ..probe(2, Ok(status(2))) };
+        let problems =
+            look(vec![member(1, "m1"), member(2, "m2")], &[probe(1, Ok(status(1))), vacant]).problems;
+        assert_eq!((problems[0].kind, problems[0].text.contains(vacancy.text())), (kind, true));
     }
 }
 
 #[test]
 fn member_in_doubt_does_not_count_for_the_majority() {
-    let doubt =
-        "this member waits for m3: its data is old, so m2 may lack acknowledged writes; start m3".to_owned();
-    let leaderless = |id, errors| probe(id, Ok(pb::StatusResponse { leader: 0, errors, ..status(id) }));
-    let probes = [leaderless(1, vec![]), leaderless(2, vec![doubt]), probe(3, Err("down".to_owned()))];
+    let verdict = Some(WaitVerdict { kind: wait_verdict::Kind::Doubt.into(), ..WaitVerdict::default() });
+    for (software, expected) in [
+        (holdfast(MemberReport { verdict, ..MemberReport::default() }), "but only 1 can vote, and 2 must"),
+        (unreported(), "some may be unable to vote"),
+    ] {
+        let leaderless = |id, errors| probe(id, Ok(pb::StatusResponse { leader: 0, errors, ..status(id) }));
+        let in_doubt = Probe { software, ..leaderless(2, vec!["a doubt".to_owned()]) };
+        let probes = [leaderless(1, vec![]), in_doubt, probe(3, Err("down".to_owned()))];
 
-    let problems = look(vec![member(1, "m1"), member(2, "m2"), member(3, "m3")], &probes).problems;
-    assert!(
-        problems[0].text.contains("2 of 3 voting members respond, but only 1 can vote, and 2 must"),
-        "{problems:?}"
-    );
+        let problems = look(vec![member(1, "m1"), member(2, "m2"), member(3, "m3")], &probes).problems;
+        assert!(problems[0].text.contains(expected), "{problems:?}");
+    }
+}
+
+#[test]
+fn releases_are_told_apart_and_one_without_a_report_is_not_fully_checked() {
+    let current = || holdfast(MemberReport::default());
+    let probes = [(1, current()), (2, unreported()), (3, current())];
+    let probes = probes.map(|(id, software)| Probe { software, ..probe(id, Ok(status(id))) });
+    let overview = look(vec![member(1, "m1"), member(2, "m2"), member(3, "m3")], &probes);
+
+    assert!(screen(&overview).contains("\nReleases: Holdfast 0.1.0 on m2; Holdfast 0.2.0 on m1, m3.\n"));
+    let json = overview.json(Style::default()).expect("it has JSON");
+    assert!(json.contains(r#""release":"0.2.0","state_version":5,"#), "{json}");
+    assert!(json.contains(r#""release":"0.1.0","certificate_days""#), "{json}");
+
+    let [unchecked] = &findings::unreported(&overview)[..] else { panic!("one member has no report") };
+    assert!(unchecked.starts_with("m2 does not report its memory"), "{unchecked}");
 }
 
 #[test]
 fn each_file_with_a_certificate_that_expires_soon_is_reported_once() {
     let days = [("--cert-file", 5), ("--peer-cert-file", -1), ("--trusted-ca-file", 90)];
-    let file_ends_s = days.map(|(flag, days)| (flag.to_owned(), NOW_S + days * DAY_S)).into();
-    let found = Probe { file_ends_s, certificate_end_s: Some(NOW_S + 5 * DAY_S), ..probe(1, Ok(status(1))) };
+    let ends =
+        days.map(|(flag, days)| CertificateEnd { flag: flag.to_owned(), end_unix_s: NOW_S + days * DAY_S });
+    let software = holdfast(MemberReport { certificates: ends.into(), ..MemberReport::default() });
+    let found = Probe { software, certificate_end_s: Some(NOW_S + 5 * DAY_S), ..probe(1, Ok(status(1))) };
 
     let problems = look(vec![member(1, "m1")], &[found]).problems;
     let [client, peer] = &problems[..] else { panic!("{problems:?}") };
