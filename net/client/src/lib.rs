@@ -6,7 +6,6 @@ pub mod connect;
 pub mod discovery;
 pub mod endpoint;
 pub mod error;
-pub mod exit;
 pub mod keys;
 pub mod lease;
 pub mod log;

@@ -5,9 +5,58 @@
 //!
 //! Source: etcd 3.7.4 pkg/cobrautl/error.go.
 
-use holdfast_client::ConnectError;
-#[doc(inline)]
-pub use holdfast_client::exit::{Code, CommandResult, Exit};
+use std::fmt;
+
+use holdfast_client::{CallError, ConnectError};
+
+/// Exit codes. 0 is success.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Code {
+    Error = 1,
+    BadConnection = 2,
+    /// Invalid input for `txn` or `watch`, or keys that `check` would delete.
+    InvalidInput = 3,
+    /// A flag has an unsupported value.
+    BadFeature = 4,
+    Interrupted = 5,
+    BadArguments = 128,
+}
+
+/// Why a command has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    pub code: u8,
+    /// The text that is printed to standard error after `Error: `. `None` if everything has been printed already.
+    pub text: Option<String>,
+}
+
+impl Exit {
+    pub fn new(code: Code, text: impl fmt::Display) -> Exit {
+        Exit { code: code as u8, text: Some(text.to_string()) }
+    }
+
+    /// An error with the code 1.
+    pub fn error(text: impl fmt::Display) -> Exit {
+        Exit::new(Code::Error, text)
+    }
+
+    pub fn arguments(text: impl fmt::Display) -> Exit {
+        Exit::new(Code::BadArguments, text)
+    }
+
+    /// An error whose text has been printed already.
+    pub fn silent(code: u8) -> Exit {
+        Exit { code, text: None }
+    }
+}
+
+impl From<CallError> for Exit {
+    fn from(error: CallError) -> Exit {
+        Exit::error(error)
+    }
+}
+
+pub type CommandResult = Result<(), Exit>;
 
 /// The error with which most commands end if their client cannot be created.
 pub fn bad_connection(error: ConnectError) -> Exit {
@@ -16,7 +65,7 @@ pub fn bad_connection(error: ConnectError) -> Exit {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::{CallError, Client, Config};
+    use holdfast_client::{Client, Config};
     use holdfast_core::status::Status as Refusal;
     use tonic::Status;
 
@@ -40,13 +89,6 @@ mod tests {
     async fn invalid_config_has_code_2() {
         for (config, text) in invalid_configs() {
             assert_eq!(Client::connect(config).await.err().map(bad_connection), Some(exit(2, text)));
-        }
-    }
-
-    #[tokio::test]
-    async fn constructor_of_earlier_programs_returns_code_2() {
-        for (config, text) in invalid_configs() {
-            assert_eq!(Client::new(config).await.err(), Some(exit(2, text)));
         }
     }
 
