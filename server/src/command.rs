@@ -6,17 +6,16 @@ pub mod table;
 use std::process::ExitCode;
 
 use holdfast_ctl::output::{print, print_error_line};
-
-use crate::config::{self, Exit, LogSettings, StartAction, help};
-use crate::host::{huge_pages, memory, open_files};
-use crate::{lab, logs, proxy, serve};
+use holdfast_member::config::{self, Exit, LogSettings, StartAction, help};
+use holdfast_member::host::{huge_pages, memory, open_files};
+use holdfast_member::{logs, serve};
 
 /// Runs the program with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
     open_files::raise_limit();
     match std::env::args_os().nth(1).unwrap_or_default().to_str() {
-        Some("gateway" | "grpc-proxy") => holdfast_ctl::main(&proxy::ROOT),
-        Some("lab") => holdfast_ctl::main(&lab::ROOT),
+        Some("gateway" | "grpc-proxy") => holdfast_ctl::main(&holdfast_proxy::ROOT),
+        Some("lab") => holdfast_ctl::main(&holdfast_lab_server::ROOT),
         Some("check-config") => check_config::main(),
         Some("completion") => holdfast_ctl::main(table::root()),
         _ => run_member(),

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use holdfast_member::http::ports;
 use holdfast_net::http_client;
 use holdfast_report::rings;
-use holdfast_server::http::ports;
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 

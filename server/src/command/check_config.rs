@@ -4,9 +4,8 @@ use std::process::ExitCode;
 
 use holdfast_ctl::output::{print, print_error_line};
 use holdfast_member::check_config::{Findings, check};
-
-use crate::config::{LogFormat, LogLevel, LogSettings, with_process_context};
-use crate::logs;
+use holdfast_member::config::{LogFormat, LogLevel, LogSettings, with_process_context};
+use holdfast_member::logs;
 
 /// The flag with which `check-config` also prints the settings that differ from their defaults.
 const SHOW_SETTINGS: &str = "--show-settings";

@@ -3,11 +3,9 @@
 
 use holdfast_ctl::cli::spec::{FlagSpec, Kind, Spec};
 use holdfast_ctl::command::completion;
-
-use crate::config::flags::FLAGS;
-use crate::config::help::description;
-use crate::config::table;
-use crate::{lab, proxy};
+use holdfast_member::config::flags::FLAGS;
+use holdfast_member::config::help::description;
+use holdfast_member::config::table;
 
 static CHECK_CONFIG: Spec = Spec::holder(
     "check-config [--show-settings] [flags]",
@@ -18,7 +16,7 @@ static CHECK_CONFIG: Spec = Spec::holder(
 /// The table. It repeats the contents of `FLAGS`, so it is created only on request.
 pub fn root() -> &'static Spec {
     let flags: Vec<FlagSpec> = FLAGS.iter().map(flag).collect();
-    let others = proxy::ROOT.commands.iter().chain(lab::ROOT.commands).copied();
+    let others = holdfast_proxy::ROOT.commands.iter().chain(holdfast_lab_server::ROOT.commands).copied();
     let commands: Vec<&'static Spec> = [&CHECK_CONFIG, &completion::SPEC].into_iter().chain(others).collect();
     let root = Spec::holder(
         "holdfast [flags]",

@@ -9,12 +9,12 @@ use holdfast_core::boundary::{Event, EventKind};
 use holdfast_core::codec::Encoder;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
 use holdfast_core::request::Member;
+use holdfast_member::config::JwtOptions;
+use holdfast_member::tls::jwt::Jwt;
 use holdfast_net::gateway::{Method, first_value_bytes, methods};
 use holdfast_net::peer::{ConnectionKind, Hello, PROTOCOL};
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tokens::SignedTokens;
-use holdfast_server::config::JwtOptions;
-use holdfast_server::tls::jwt::Jwt;
 use prost::Message;
 
 use super::{outline, without_numbers};

@@ -2,8 +2,8 @@
 
 use holdfast_core::url::Url;
 use holdfast_ctl::client::endpoint::Endpoint;
+use holdfast_member::config::{ReadContext, StartAction, parse};
 use holdfast_net::go::{duration, number, quote};
-use holdfast_server::config::{ReadContext, StartAction, parse};
 
 use super::without_quotes;
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use holdfast_server::config::help::help;
-use holdfast_server::proxy;
+use holdfast_member::config::help::help;
 
 /// Phrases with which a help text states that a setting changes nothing, in lower case.
 const WITHOUT_EFFECT: [&str; 3] = ["has no effect", "not supported", "the only valid value"];
@@ -51,7 +50,7 @@ fn server_settings() -> Vec<(String, String)> {
 /// The flags of `gateway start` and `grpc-proxy start`, with their descriptions.
 fn proxy_settings() -> Vec<(String, String)> {
     let mut settings = Vec::new();
-    for proxy in proxy::ROOT.commands {
+    for proxy in holdfast_proxy::ROOT.commands {
         for flag in proxy.commands.iter().flat_map(|command| command.flags) {
             settings.push((format!("{}:--{}", proxy.name(), flag.name), flag.about.to_owned()));
         }

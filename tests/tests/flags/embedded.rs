@@ -8,8 +8,8 @@ use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
-use holdfast_server::config::{ReadContext, StartAction, parse};
-use holdfast_server::member::boot::node_config;
+use holdfast_member::config::{ReadContext, StartAction, parse};
+use holdfast_member::member::boot::node_config;
 
 const SECOND_NS: u64 = 1_000_000_000;
 

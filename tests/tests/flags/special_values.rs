@@ -7,7 +7,6 @@ use std::process::{Command, Stdio};
 
 use holdfast_ctl::cli::spec::{Kind, Spec};
 use holdfast_ctl::cli::table;
-use holdfast_server::proxy;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{built, clear_settings, ctl_command, run_ctl};
 use holdfast_tests::proxy_process::{ProxyProcess, free_address};
@@ -63,7 +62,7 @@ fn collect_from_help(words: &[&str], found: &mut BTreeSet<String>) {
 fn table_has_exactly_the_numbers_durations_and_lists_of_the_tools() {
     let mut found = BTreeSet::new();
     collect_from_table("holdfastctl", &table::ROOT, &mut found);
-    collect_from_table("holdfast", &proxy::ROOT, &mut found);
+    collect_from_table("holdfast", &holdfast_proxy::ROOT, &mut found);
     collect_from_help(&["holdfastutl"], &mut found);
     let listed: BTreeSet<String> = rows().into_iter().map(|(flag, _)| flag.to_owned()).collect();
     let different: Vec<_> = found.symmetric_difference(&listed).collect();

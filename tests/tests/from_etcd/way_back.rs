@@ -10,9 +10,9 @@ use holdfast_core::ledger::Ledger;
 use holdfast_core::recover::Recovered;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::to_etcd::Conversion;
+use holdfast_member::disk::durable::FlushMethod;
+use holdfast_member::disk::{Disk as _, RealDisk};
 use holdfast_net::from_etcd::{DATABASE, write};
-use holdfast_server::disk::durable::FlushMethod;
-use holdfast_server::disk::{Disk as _, RealDisk};
 use holdfast_tests::cluster::{ProcessCluster, STEADY};
 use holdfast_tests::process::{Program, Server, built, free_port, run, run_ctl};
 

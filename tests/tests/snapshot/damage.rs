@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use holdfast_member::disk::rescue::{Cause, Report, RescueError, StoppedMember};
 use holdfast_net::backup::{ReadError, Snapshot};
-use holdfast_server::disk::rescue::{Cause, Report, RescueError, StoppedMember};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;

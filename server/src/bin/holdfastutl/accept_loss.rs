@@ -13,7 +13,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print;
-use holdfast_server::disk::ledger_writer::CONSENT_FILE;
+use holdfast_member::disk::ledger_writer::CONSENT_FILE;
 
 const DATA_DIR: Flag<String> =
     Flag::text("data-dir", "", "data directory of the member that waits (required)");

@@ -16,8 +16,8 @@ use holdfast_ctl::archive::moment::{AT, Choice};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
+use holdfast_member::disk::restore::RestoreOptions;
 use holdfast_net::backup;
-use holdfast_server::disk::restore::RestoreOptions;
 use sha2::{Digest as _, Sha256};
 
 use crate::snapshot_restore::{BUMP_REVISION, UNIQUE, make_unique};

@@ -12,7 +12,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
-use holdfast_server::disk::data_dir::{DataDir, Refusal};
+use holdfast_member::disk::data_dir::{DataDir, Refusal};
 
 /// Storage version of this program's data directories: major and minor.
 const STORAGE_VERSION: (u32, u32) = (3, 7);

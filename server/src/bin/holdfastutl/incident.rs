@@ -9,7 +9,7 @@ use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::command::incident::{self, Selection};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_incident::{Incident, Missing, Timeline};
-use holdfast_server::journal::read_timeline;
+use holdfast_member::journal::read_timeline;
 
 pub static SPEC: Spec = Spec::holder(
     "incident <subcommand>",

@@ -7,8 +7,8 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Flag;
 use holdfast_ctl::exit::Exit;
 use holdfast_ctl::output::print_error_line;
+use holdfast_member::disk::rescue::{Report, StoppedMember};
 use holdfast_net::backup::Snapshot;
-use holdfast_server::disk::rescue::{Report, StoppedMember};
 
 pub const SKIP_HASH_CHECK: Flag<bool> = Flag::bool(
     "skip-hash-check",

@@ -12,8 +12,8 @@ use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
+use holdfast_member::disk::restore::check_hash;
 use holdfast_net::backup::{Contents, Snapshot};
-use holdfast_server::disk::restore::check_hash;
 use serde_json::json;
 
 use crate::snapshot_restore::ARCHIVE;

@@ -14,9 +14,9 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
+use holdfast_member::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
+use holdfast_member::disk::restore::{RestoreOptions, is_empty_or_missing};
 use holdfast_net::backup::Snapshot;
-use holdfast_server::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
-use holdfast_server::disk::restore::{RestoreOptions, is_empty_or_missing};
 use serde_json::{Value, json};
 
 use crate::{archive_restore, rescue, snapshot_file};

@@ -13,7 +13,7 @@ use holdfast_ctl::command::split::{self, Directory};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
 use holdfast_incident::Timeline;
-use holdfast_server::journal::read_timeline;
+use holdfast_member::journal::read_timeline;
 
 use crate::rescue;
 

@@ -8,8 +8,8 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::{print_error_line, print_line};
+use holdfast_member::disk::to_etcd::{self, Converted, ToEtcd};
 use holdfast_net::from_etcd::{EARLIEST, supported_version};
-use holdfast_server::disk::to_etcd::{self, Converted, ToEtcd};
 
 use crate::directory::required;
 use crate::etcd_flags::MemberFlags;

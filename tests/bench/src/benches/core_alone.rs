@@ -7,8 +7,8 @@ use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Node, Start};
 use holdfast_core::request::{Credentials, PutRequest, Request};
 use holdfast_core::wal::Identity;
-use holdfast_server::config::{ReadContext, StartAction, parse};
-use holdfast_server::member::boot::node_config;
+use holdfast_member::config::{ReadContext, StartAction, parse};
+use holdfast_member::member::boot::node_config;
 
 use super::Figures;
 use crate::load;
