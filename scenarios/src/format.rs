@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::fields::{Fields, Visit, unsupported};
-use crate::former_names;
 use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::script::Known;
 use crate::spelling::did_you_mean;
@@ -312,8 +311,7 @@ impl<T: WordOrTable> Format<T> for Worded {
             return Ok(value);
         }
         let text = item.text()?;
-        let is_meant = |word: &str| word == text || former_names::is_value(&text, word);
-        T::words().find(|(word, _)| is_meant(word)).map(|(_, value)| value).ok_or_else(|| {
+        T::words().find(|(word, _)| *word == text).map(|(_, value)| value).ok_or_else(|| {
             let words: Vec<String> = T::words().map(|(word, _)| word).collect();
             let hint = did_you_mean(&text, words.iter().map(String::as_str));
             let shown = words[..words.len().min(WORDS_SHOWN)].join(", ");

@@ -13,7 +13,6 @@ mod action;
 pub mod fields;
 mod filter;
 pub mod format;
-pub mod former_names;
 mod holder;
 mod link_fault;
 mod member_names;

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::former_names;
 use crate::rng::Rng;
 use crate::spelling::{did_you_mean, nearest};
 
@@ -83,8 +82,7 @@ impl<'a> Table<'a> {
     }
 
     fn position(&self, key: &str) -> Option<usize> {
-        let former = former_names::key(key);
-        self.items.iter().position(|item| item.key() == key || Some(item.key()) == former)
+        self.items.iter().position(|item| item.key() == key)
     }
 
     pub fn has(&self, key: &str) -> bool {
@@ -105,26 +103,23 @@ impl<'a> Table<'a> {
         Some(self.items[self.position(key)?].at)
     }
 
-    /// Removes and returns the value of a key, if there is one. The file may contain the former name of the key.
+    /// Removes and returns the value of a key, if there is one.
     pub fn take(&mut self, key: &str) -> Option<Item<'a>> {
         self.open();
         self.known_keys.extend([key, " "]);
         let index = self.position(key)?;
-        Some(self.take_at(index, key))
-    }
-
-    fn take_at(&mut self, index: usize, key: &str) -> Item<'a> {
-        let mut item = self.items.swap_remove(index);
-        let parent_length = item.path.len() - item.key().len();
-        item.path.replace_range(parent_length.., key);
-        item
+        Some(self.items.swap_remove(index))
     }
 
     /// Removes and returns the first word of a short text that has no key.
     fn take_word(&mut self, key: &str) -> Option<Item<'a>> {
         let words = self.items.iter().enumerate().filter(|(_, item)| item.is_word());
         let (index, _) = words.min_by_key(|(_, item)| item.at)?;
-        Some(self.take_at(index, key))
+
+        let mut item = self.items.swap_remove(index);
+        let parent_length = item.path.len() - item.key().len();
+        item.path.replace_range(parent_length.., key);
+        Some(item)
     }
 
     /// Removes and returns the value of a required key. In a short text, the key itself may be missing.
@@ -227,9 +222,7 @@ impl<'a> Item<'a> {
 
     /// Whether the value is a table with this key.
     pub fn has(&self, key: &str) -> bool {
-        let has_key = |table: &DeTable, key: &str| table.keys().any(|other| other.get_ref() == key);
-        let is_former = |table: &DeTable| former_names::key(key).is_some_and(|former| has_key(table, former));
-        self.value.as_table().is_some_and(|table| has_key(table, key) || is_former(table))
+        self.value.as_table().is_some_and(|table| table.keys().any(|other| other.get_ref() == key))
     }
 
     pub fn is_list(&self) -> bool {
@@ -286,9 +279,7 @@ impl<'a> Item<'a> {
     /// The value of one of the given names.
     pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Read<T> {
         let text = self.value.as_str();
-        let is_chosen =
-            |name: &str| text.is_some_and(|text| name == text || former_names::is_value(text, name));
-        let chosen = choices.iter().find(|(name, _)| is_chosen(name));
+        let chosen = choices.iter().find(|(name, _)| text == Some(name));
         chosen.map(|(_, value)| *value).ok_or_else(|| {
             let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
             self.mismatch(&format!("one of {}", names.join(", ")))

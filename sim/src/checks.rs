@@ -76,9 +76,6 @@ pub const NAMES: [&str; 54] = [
     "write",
 ];
 
-/// Checks that no longer exist. Scenario files may still name them.
-pub const FORMER_NAMES: [&str; 2] = ["comparison", "retry"];
-
 /// A guarantee that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {

@@ -16,11 +16,9 @@ macro_rules! marks {
                 match self { $(Mark::$name => stringify!($name),)* }
             }
 
-            /// The mark with this current or former name. Upper and lower case are equivalent.
+            /// The mark with this name. Upper and lower case are equivalent.
             pub fn by_name(name: &str) -> Option<Mark> {
-                let former = FORMER_NAMES.iter().find(|(former, _)| former.eq_ignore_ascii_case(name));
-                let current = Mark::ALL.iter().find(|mark| mark.name().eq_ignore_ascii_case(name));
-                former.map(|(_, mark)| *mark).or(current.copied())
+                Mark::ALL.iter().copied().find(|mark| mark.name().eq_ignore_ascii_case(name))
             }
         }
     };
@@ -252,26 +250,6 @@ marks! {
     /// A request without a response had no effect.
     UnansweredLost,
 }
-
-/// Names that marks had earlier. Scenario files may contain them.
-const FORMER_NAMES: [(&str, Mark); 16] = [
-    ("CompactedAsRecalled", Mark::CompactedAfterRestart),
-    ("PastAnswered", Mark::PastRevisionReported),
-    ("LateMail", Mark::LateMessage),
-    ("MailToNextLife", Mark::MessageToNextRun),
-    ("MailOfEarlierLife", Mark::MessageOfEarlierRun),
-    ("MailOvertaken", Mark::MessageOvertaken),
-    ("LogWaitedForRoom", Mark::LogWaitedForSpace),
-    ("DeathByDisk", Mark::StoppedByDiskError),
-    ("LieRefused", Mark::InvalidMessageRefused),
-    ("MailOfRemovedMember", Mark::MessageOfRemovedMember),
-    ("MailForFormerMember", Mark::MessageForFormerMember),
-    ("LeaderHandedOver", Mark::LeadershipTransferred),
-    ("HandoverAborted", Mark::LeadershipTransferTimedOut),
-    ("ReleaseTakenBack", Mark::MemberDowngraded),
-    ("UnknownDone", Mark::UnansweredApplied),
-    ("UnknownLost", Mark::UnansweredLost),
-];
 
 /// How often each event happened.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -118,8 +118,7 @@ impl Metadata {
                 return Err(FileError::new(place, "every check is always on, so `all` must be true"));
             }
             f.field("hits", List(MARK), &mut self.hits)?;
-            let names: Vec<_> =
-                checks::NAMES.into_iter().chain(checks::FORMER_NAMES).map(|name| (name, name)).collect();
+            let names = checks::NAMES.map(|name| (name, name));
             f.option("failed_check", OneOf(&names), &mut self.failed_check)?;
             f.field("detects", List(MUTANT), &mut self.detects)
         })

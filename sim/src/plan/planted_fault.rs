@@ -65,22 +65,6 @@ named_enum! {
     }
 }
 
-/// Names that faults had earlier. Scenario files and scripts may contain them.
-const FORMER_NAMES: [(&str, PlantedFault); 12] = [
-    ("repeated-answer", PlantedFault::RepeatedResponse),
-    ("early-promise", PlantedFault::EarlyVote),
-    ("two-truths", PlantedFault::DivergentEntry),
-    ("sleepless", PlantedFault::NeedlessTurns),
-    ("credit-unseen", PlantedFault::IgnoredCredit),
-    ("garbled-mail", PlantedFault::GarbledMessage),
-    ("gives-up", PlantedFault::HaltsWithoutReason),
-    ("unseen-forgery", PlantedFault::UncountedForgery),
-    ("deaf-to-loss", PlantedFault::IgnoresDataLoss),
-    ("boast", PlantedFault::FalseVersion),
-    ("young-compaction", PlantedFault::EarlyCompaction),
-    ("unseen-change", PlantedFault::DivergentValue),
-];
-
 impl PlantedFault {
     /// Description of the fault, for use in a sentence.
     pub fn about(self) -> &'static str {
@@ -123,11 +107,8 @@ impl PlantedFault {
         }
     }
 
-    /// The fault with this current or former name.
     pub fn by_name(name: &str) -> Option<PlantedFault> {
-        let former = FORMER_NAMES.iter().find(|(former, _)| *former == name);
-        let current = PlantedFault::ALL.into_iter().find(|planted| planted.name() == name);
-        current.or(former.map(|(_, planted)| *planted))
+        PlantedFault::ALL.into_iter().find(|planted| planted.name() == name)
     }
 
     /// The profile whose runs detect it soonest.

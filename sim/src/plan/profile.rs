@@ -53,21 +53,7 @@ named_enum! {
     }
 }
 
-/// Former names, which command lines may still contain.
-const FORMER_NAMES: [(&str, Profile); 3] = [
-    ("aimed-crashes", Profile::TargetedCrashes),
-    ("calm", Profile::NoFaults),
-    ("laggards", Profile::LaggingMembers),
-];
-
 impl Profile {
-    /// The profile with this name. Former names are accepted.
-    pub fn by_name(name: &str) -> Option<Profile> {
-        let former = FORMER_NAMES.iter().find(|(former, _)| *former == name);
-        let current = Profile::ALL.into_iter().find(|profile| profile.name() == name);
-        current.or(former.map(|(_, profile)| *profile))
-    }
-
     /// The profile of a seed if none is given.
     pub fn of_seed(seed: u64) -> Profile {
         Profile::ALL[Rng::named(seed, "profile").weighted(&Profile::ALL.map(Profile::weight))]

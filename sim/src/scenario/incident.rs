@@ -3,8 +3,6 @@
 //! Before the time 0 of such a scenario, member 0 becomes the leader. After the last step, the run continues until the
 //! lease of the first holder could have expired.
 
-mod former;
-
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::Request;
 use holdfast_incident::Cause;
@@ -45,8 +43,6 @@ pub struct IncidentTable {
     /// Sentences about what the timelines have left open, and about what the file simplifies.
     pub guesses: Vec<String>,
     pub assumptions: Vec<String>,
-    /// What the keys of earlier releases mean.
-    former_steps: Vec<Timed>,
     variation: Variation,
     /// The place of the table in its file.
     place: usize,
@@ -99,21 +95,15 @@ impl IncidentTable {
             late_by_ns: None,
             guesses: Vec::new(),
             assumptions: Vec::new(),
-            former_steps: Vec::new(),
             variation,
             place: f.place_of("incident"),
         };
         f.table("incident", |f| {
-            if f.has("holder") {
-                table.kind = Kind::LostLock;
-            }
             f.set("event", OneOf(&Kind::NAMES), &mut table.kind)?;
             f.need("cause", OneOf(&Cause::NAMES), &mut table.cause)?;
             f.option("late_by", TIME, &mut table.late_by_ns)?;
             f.field("guesses", List(TEXT), &mut table.guesses)?;
-            f.field("assumptions", List(TEXT), &mut table.assumptions)?;
-            table.former_steps = former::read(f, plan)?;
-            Ok(())
+            f.field("assumptions", List(TEXT), &mut table.assumptions)
         })?;
 
         if let Some(election_ns) = variation.election_ns {
@@ -153,8 +143,7 @@ impl IncidentTable {
                 self.kind == Kind::LostLock
                     && has(&|action| matches!(of_holder(action), Some(HolderFault::Kill { .. }))),
                 "The holder never returns. A client that was only paused may send no renewal after its lease has \
-                 ended, so no member knows. To replay a pause, write `pause holder 15s` for the step that kills it, or \
-                 add `resumes_at` if `[incident]` has the holder.",
+                 ended, so no member knows. To replay a pause, write `pause holder 15s` for the step that kills it.",
             ),
             (stays_down, "The member that is down never starts again."),
             (cuts.any(|step| !is_healed(&step.name)), "The network is never repaired."),
@@ -169,7 +158,7 @@ impl IncidentTable {
 
     /// Adds the steps before the time 0 and the end to the script of a plan, and varies its holder.
     pub(super) fn complete(&self, plan: &mut Plan) -> Read<()> {
-        let mut timed = self.former_steps.clone();
+        let mut timed = Vec::new();
         let mut at_ns: u64 = 0;
         let mut last_ns = 0;
         for step in std::mem::take(&mut plan.script) {

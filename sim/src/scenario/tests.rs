@@ -3,11 +3,10 @@ use std::path::Path;
 use holdfast_core::base::MemberId;
 use holdfast_core::members::derive_added_member_id;
 use holdfast_core::request::{Credentials, Request, RequestOp};
-use holdfast_scenarios::former_names::{KEYS, VALUES};
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, StepUser, When};
 
 use super::*;
-use crate::plan::{PlantedFault, SECOND, Shape};
+use crate::plan::{SECOND, Shape};
 
 fn parse(text: &str) -> Result<Scenario, String> {
     Scenario::parse(Path::new("scenario.toml"), text.to_owned()).map_err(|error| error.to_string())
@@ -321,52 +320,6 @@ member_remove = { to = 0, id = 0xffff_ffff_ffff_ffff }
     assert_eq!(call.subject, Some(MemberRef::Number(2)));
     let Action::Call { call, .. } = &plan.script[6].action else { panic!("a request") };
     assert_eq!(call.request, Request::MemberRemove { id: MemberId(u64::MAX) });
-}
-
-#[test]
-fn former_names_give_the_same_plan() {
-    let text = r#"
-about = "x"
-until = { virtual = "9s", then_recover = ["1s", "9s"] }
-step = [
-  { hold = { kind = "snapshot_chunk" }, as = "chunks" },
-  { when = { messages = "chunks", count = [1, 9] } },
-  { release = { messages = "chunks" } },
-  { crash = { member = 0, after_event = "vote", skip = [0, 1000] } },
-  { put = { to = 0, key = "k" }, timeout = ["1s", "9s"], by = "anonymous" },
-  { transfer_leadership = { to = 0 } },
-]
-[check]
-detects = ["B18-x"]
-hits = ["late_message", "leadership_transferred"]
-[timing]
-client_delay = ["1us", "9ms"]
-auto_compaction_retention = ["1s", "9s"]
-corrupt_check_time = ["1s", "9s"]
-initial_corrupt_check = true
-compact_hash_check_time = "5s"
-"#;
-    let mut with_former_names = text.to_owned();
-    for (current, former) in KEYS {
-        with_former_names = with_former_names.replace(&format!("{current} = "), &format!("{former} = "));
-    }
-    for (current, former) in VALUES {
-        with_former_names = with_former_names.replace(&format!("\"{current}\""), &format!("\"{former}\""));
-    }
-    let current = parse(text);
-    let former = parse(&with_former_names);
-    let current = current.expect("the file is valid");
-    let former = former.expect("the file is valid");
-    assert_ne!(current.text(), former.text());
-    assert_eq!((&current.hits, &current.detects), (&former.hits, &former.detects));
-    for seed in 0..9 {
-        assert_eq!(format!("{:?}", current.plan(seed)), format!("{:?}", former.plan(seed)));
-    }
-    assert_eq!(
-        former.hits,
-        [Mark::by_name("LateMail"), Mark::by_name("leaderhandedover")].map(Option::unwrap)
-    );
-    assert_eq!(PlantedFault::by_name("two-truths"), Some(PlantedFault::DivergentEntry));
 }
 
 #[test]

@@ -151,10 +151,14 @@ fn crash_of_two_members_is_not_one_of_all() {
 #[test]
 fn holder_that_gives_up_without_a_majority_is_not_blamed() {
     let incident = incident(
-        "step = [{ at = '2s', crash = { member = [1, 2], power = false, down = '15s' } }]
+        "step = [
+          { at = '980ms', holder = { name = 'holder', to = 0, ttl = 5 } },
+          { at = '1100ms', crash = { member = 'holder', power = false, down = 'until_started' } },
+          { at = '2s', crash = { member = [1, 2], power = false, down = '15s' } },
+        ]
         [incident]
-        cause = 'killed'
-        holder = { member = 0, ttl = 5, every = '1600ms', renews_at = '1s', stops = true }",
+        event = 'lost_lock'
+        cause = 'killed'",
     );
     let answer = why::lease(&incident, LEASE.0);
     assert_eq!(answer.causes, [Cause::Killed], "{answer:?}");

@@ -6,7 +6,6 @@ use std::path::Path;
 use holdfast_sim::blackbox::CHECKS;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::run::run_plan;
-use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::workspace;
 
 use crate::examples::Example;
@@ -141,18 +140,6 @@ fn failure_names_its_check_and_its_rule() {
     let failure = planted::results(PlantedFault::WrongSender).flatten().next().expect("it is detected");
 
     assert!(failure.to_string().starts_with("FAIL safety/raft  [own-sender] m"), "{failure}");
-}
-
-#[test]
-fn scenario_that_names_a_former_check_still_runs() {
-    for name in ["comparison", "retry"] {
-        let text = format!("about = \"x\"\nnodes = 1\n[check]\nfailed_check = \"{name}\"\n");
-        let scenario =
-            Scenario::parse(Path::new("former.toml"), text).unwrap_or_else(|error| panic!("{error}"));
-
-        assert_eq!(scenario.failed_check, Some(name));
-        assert!(run_plan(scenario.plan(1), false).0.is_ok());
-    }
 }
 
 #[test]

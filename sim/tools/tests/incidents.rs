@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use holdfast_core::Request;
+use holdfast_incident::go_client::renewal_interval_ms;
 use holdfast_incident::scenario::{self, Kind};
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Cause, Event, Incident, file, why};
@@ -176,8 +177,10 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
         writeln!(text, "{{ at = \"{at_ms}ms\", wall_clock = {{ member = {m}, {way} = \"{error_s}s\" }} }},")
             .expect("it is a string");
     }
+    if question == Question::Lease {
+        text += &holder_steps(member, ttl_s, 2 * every_ms, faults.contains(&HolderStops));
+    }
     let first_ms = 2 * every_ms + rng.between(1, every_ms);
-    let mut slow = String::new();
     for (fault, number) in faults.iter().zip(0..) {
         let ttl_ms = if question == Question::Lease { ttl_s * 1000 } else { 0 };
         let lasts_ms = ttl_ms + rng.between(3 * election_ms + 1000, 7 * election_ms + 1000);
@@ -187,21 +190,13 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
         let delay_ms =
             Rng::named(seed, "delay").between(election_ms / 2, (4 * election_ms).min(DELAY_MS_MAX));
         for (one, other) in fault.slow_links(m, nodes) {
-            let times =
-                format!("at = \"{at_ms}ms\", lasts = \"{lasts_ms}ms\", round_trip = \"{}ms\"", 2 * delay_ms);
-            writeln!(slow, "{{ between = {one}, and = {other}, {times} }},").expect("it is a string");
+            text += &slow_link_steps(one, other, at_ms, lasts_ms, delay_ms);
         }
     }
     text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n\
              [incident]\ncause = \"network\"\n";
-    writeln!(text, "slow = [{slow}]").expect("it is a string");
     if question == Question::Lease {
-        let stops = faults.contains(&HolderStops);
-        let renews_ms = 2 * every_ms;
-        text += &format!(
-            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \
-             \"{renews_ms}ms\", stops = {stops} }}\n"
-        );
+        text += "event = \"lost_lock\"\n";
     }
     let mut plan = parse(text).plan(seed);
     for step in &mut plan.script {
@@ -213,6 +208,31 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
         }
     }
     plan
+}
+
+/// Starts a holder so that it renews its lease at `renews_ms`. `stops`: it is killed when it has the response.
+fn holder_steps(member: u64, ttl_s: u64, renews_ms: u64, stops: bool) -> String {
+    const LOCKING_MS: u64 = 20;
+    const RESPONSE_MS: u64 = 100;
+    let interval_ms = renewal_interval_ms(ttl_s.cast_signed()).unsigned_abs();
+    let start_ms = (renews_ms % interval_ms).saturating_sub(LOCKING_MS);
+
+    let mut steps =
+        format!("{{ at = '{start_ms}ms', holder = {{ name = 'holder', to = {member}, ttl = {ttl_s} }} }},\n");
+    if stops {
+        let kill = "crash = { member = 'holder', power = false, down = 'until_started' }";
+        steps += &format!("{{ at = '{}ms', {kill} }},\n", renews_ms + RESPONSE_MS);
+    }
+    steps
+}
+
+fn slow_link_steps(one: u64, other: u64, at_ms: u64, lasts_ms: u64, delay_ms: u64) -> String {
+    let name = format!("slow-{one}-{other}-{at_ms}");
+    format!(
+        "{{ at = '{at_ms}ms', delay = {{ between = {one}, and = {other}, adds = '{delay_ms}ms' }}, as = '{name}' }},\n\
+         {{ at = '{}ms', heal = '{name}' }},\n",
+        at_ms + lasts_ms
+    )
 }
 
 fn parse(text: String) -> Scenario {
@@ -359,33 +379,27 @@ fn assert_named_and_repeated(text: &str) {
 /// Without the acknowledgements of TCP, the connections in the other direction time out too.
 #[test]
 fn loss_in_one_direction_stays_the_cause_when_the_other_fails_later() {
-    let holder = r#"holder = { member = 1, ttl = 10, every = "3s", renews_at = "1s" }"#;
-    for (member, holder) in [(0, ""), (1, holder)] {
+    let holder = holder_steps(1, 10, 1000, false);
+    for (member, holder, event) in [(0, "", "leader"), (1, &holder, "lost_lock")] {
         assert_named_and_repeated(&format!(
             r#"about = "x"
             step = [
+              {holder}
               {{ at = "2s", cut = {{ from = {member}, to = "rest" }} }},
               {{ at = "7s", cut = {{ from = "rest", to = {member} }} }},
               {{ at = "20s", heal = "all" }},
             ]
             [incident]
             cause = "one_way_loss"
-            {holder}"#
+            event = "{event}""#
         ));
     }
 }
 
 #[test]
 fn slow_links_are_replayed_as_slow_links() {
-    assert_named_and_repeated(
-        r#"about = "x"
-        [incident]
-        cause = "slow_network"
-        slow = [
-          { between = 0, and = 1, at = "2s", lasts = "8s", round_trip = "3s" },
-          { between = 0, and = 2, at = "2s", lasts = "8s", round_trip = "3s" },
-        ]"#,
-    );
+    let steps = [1, 2].map(|other| slow_link_steps(0, other, 2000, 8000, 1500)).concat();
+    assert_named_and_repeated(&format!("about = 'x'\nstep = [{steps}]\n[incident]\ncause = 'slow_network'"));
 }
 
 /// The member of a holder is killed every four seconds, until long after the lease has expired.
@@ -394,9 +408,10 @@ fn restart_loop_is_reported_and_replayed_to_its_end() {
     let kills: String = (0..10)
         .map(|number| Kill.steps(&mut Rng::named(0, "unused"), 1, 2000 + 4000 * number, 3990))
         .collect();
-    let holder = r#"holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }"#;
-    let original =
-        parse(format!("about = \"x\"\nstep = [{kills}]\n[incident]\ncause = \"killed\"\n{holder}"));
+    let holder = holder_steps(1, 5, 1000, false);
+    let original = parse(format!(
+        "about = 'x'\nstep = [{holder}{kills}]\n[incident]\nevent = 'lost_lock'\ncause = 'killed'"
+    ));
     let (_, output) = run_world(World::new(original.plan(1), false).with_timelines());
     let incident = output.incident.expect("the faults have ended");
     let answer = why::lease(&incident, LEASE.0);
@@ -433,21 +448,28 @@ fn renewal_just_before_a_crash_also_succeeds_in_the_replay() {
     assert_named_and_repeated(
         r#"about = "x"
         network = { base = ["50us", "100us"] }
-        step = [{ at = "4060ms", crash = { member = 1, down = "12s", power = false } }]
+        step = [
+          { at = "530ms", holder = { name = "holder", to = 1, ttl = 9 } },
+          { at = "4060ms", crash = { member = 1, down = "12s", power = false } },
+        ]
         [incident]
-        cause = "killed"
-        holder = { member = 1, ttl = 9, every = "3s", renews_at = "4050ms" }"#,
+        event = "lost_lock"
+        cause = "killed""#,
     );
 }
 
 /// The member of a holder is cut off for nine seconds.
 const CUT_OFF: &str = r#"
 about = "x"
-step = [{ at = "2s", cut = { between = 1, and = "rest" } }, { at = "11s", heal = "all" }]
-[incident]
 names = ["a", "b", "c"]
+step = [
+  { at = "980ms", holder = { name = "holder", to = 1, ttl = 5 } },
+  { at = "2s", cut = { between = 1, and = "rest" } },
+  { at = "11s", heal = "all" },
+]
+[incident]
+event = "lost_lock"
 cause = "partition"
-holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }
 "#;
 
 #[test]
@@ -472,14 +494,14 @@ fn other_settings_change_the_outcome() {
 fn settings_that_do_not_fit_are_refused() {
     let refusal =
         |variation| parse(CUT_OFF.to_owned()).with(variation).expect_err("it is refused").to_string();
-    assert!(refusal(Variation { members: Some(1), ..Variation::default() }).starts_with("incident.toml:7: "));
+    assert!(refusal(Variation { members: Some(1), ..Variation::default() }).starts_with("incident.toml:3: "));
     assert_eq!(
         refusal(Variation { election_ns: Some(1), ..Variation::default() }),
-        "incident.toml:4: an election timeout must be 5 to 1000 heartbeats of 100 ms"
+        "incident.toml:9: an election timeout must be 5 to 1000 heartbeats of 100 ms"
     );
     assert_eq!(
         refusal(Variation { ttl_s: Some(0), ..Variation::default() }),
-        "incident.toml:4: a TTL must be from 1 to 86400 seconds"
+        "incident.toml:9: a TTL must be from 1 to 86400 seconds"
     );
 }
 

@@ -67,17 +67,15 @@ fn lock_is_known_by_its_name_and_key_by_its_last_deletion() {
 fn replay_does_not_state_its_guess_as_a_result() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let scenario = path_in(scratch.path(), "a.toml");
-    let replay = |resumes: &str| {
-        let holder = format!(
-            r#"holder = {{ member = 0, ttl = 4, every = "1s", renews_at = "1s", stops = true{resumes} }}"#
-        );
-        let text = format!("about = \"x\"\nnodes = 1\n[incident]\ncause = \"silent_holder\"\n{holder}");
+    let replay = |fault: &str| {
+        let steps = format!("step = ['at 980ms holder holder ttl=4', 'at 1100ms {fault}']");
+        let text = format!("nodes = 1\n{steps}\n[incident]\nevent = 'lost_lock'\ncause = 'silent_holder'");
         std::fs::write(&scenario, text).expect("scratch is writable");
         simulate(&["incident", &scenario, "--ttl", "60", "--seeds", "2"]).1
     };
-    let text = replay("");
+    let text = replay("kill holder");
     assert!(text.contains("the outcome is unknown") && text.contains("The holder never returns."), "{text}");
-    let text = replay(r#", resumes_at = "7s""#);
+    let text = replay("pause holder 5900ms");
     assert!(
         text.contains("With a TTL of 60 s, the lease expires in 0 of 2 seeds. The replay assumes:"),
         "{text}"

@@ -80,10 +80,14 @@ fn failed_run() -> (Failure, Page) {
 /// A lease expires because the member of its holder is cut off.
 fn expired_lease() -> Incident {
     let text = r#"about = "x"
-        step = [{ at = "2s", cut = { between = 1, and = "rest" } }, { at = "11s", heal = "all" }]
+        step = [
+          { at = "980ms", holder = { name = "holder", to = 1, ttl = 5 } },
+          { at = "2s", cut = { between = 1, and = "rest" } },
+          { at = "11s", heal = "all" },
+        ]
         [incident]
-        cause = "partition"
-        holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }"#;
+        event = "lost_lock"
+        cause = "partition""#;
     let scenario = Scenario::parse(Path::new("incident.toml"), text.to_owned()).expect("it is valid");
     let (_, output) = run_world(World::new(scenario.plan(1), false).with_timelines());
     output.incident.expect("the faults have ended")

@@ -27,7 +27,6 @@ enum Command {
     /// Run one seed and print its trace.
     Replay(Replay),
     /// List the scenarios that ring 2 supports, and update scenarios/ring2.tsv.
-    #[command(alias = "stories")]
     Scenarios,
     /// Check whether ring 2 supports these scenarios, and print the reason if it does not.
     Check {

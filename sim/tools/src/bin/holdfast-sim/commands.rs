@@ -61,7 +61,6 @@ enum Command {
     /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
-    #[command(visible_alias = "twice")]
     CheckDeterminism(check_determinism::CheckDeterminism),
     /// The second process of `check-determinism`.
     #[command(hide = true)]
@@ -85,12 +84,6 @@ enum Command {
     Outcome {
         #[arg(long)]
         seed: u64,
-    },
-    /// Another name of `mutants --checks`.
-    #[command(hide = true)]
-    ForceClauses {
-        #[arg(allow_hyphen_values = true)]
-        _arguments: Vec<String>,
     },
     /// Run one seed and export its clients' history for another linearizability checker.
     History(history::History),
@@ -122,7 +115,6 @@ pub fn main() -> ExitCode {
         Command::Mutants(mutants) => mutants.run(),
         Command::Sample(sample) => sample.run(),
         Command::Outcome { seed } => sample::print_outcome(seed),
-        Command::ForceClauses { .. } => mutants::test_checks(),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),
         Command::CrashAtEveryEffect(effects) => effects.run(),
@@ -211,16 +203,16 @@ fn refuse(why: &str) -> ExitCode {
 
 /// Errors: the list of all names.
 fn parse_name<T: Copy>(text: &str, names: &[(&str, T)]) -> Result<T, String> {
-    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value).ok_or_else(|| one_of(names))
-}
+    if let Some((_, value)) = names.iter().find(|(name, _)| *name == text) {
+        return Ok(*value);
+    }
 
-fn one_of<T>(names: &[(&str, T)]) -> String {
     let names: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
-    format!("one of {}", names.join(", "))
+    Err(format!("one of {}", names.join(", ")))
 }
 
 fn parse_profile(text: &str) -> Result<Profile, String> {
-    Profile::by_name(text).ok_or_else(|| one_of(Profile::NAMES))
+    parse_name(text, Profile::NAMES)
 }
 
 fn parse_small_world(text: &str) -> Result<SmallWorld, String> {
@@ -235,7 +227,7 @@ fn parse_worlds(text: &str) -> Result<Worlds, String> {
 }
 
 fn parse_planted_fault(text: &str) -> Result<PlantedFault, String> {
-    PlantedFault::by_name(text).ok_or_else(|| one_of(PlantedFault::NAMES))
+    parse_name(text, PlantedFault::NAMES)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::{parse_name, parse_seed};
 #[derive(clap::Args)]
 pub struct CrashAtEveryEffect {
     /// Name of the built-in scenario; default: all.
-    #[arg(long, visible_alias = "story", value_parser = parse_scenario)]
+    #[arg(long, value_parser = parse_scenario)]
     scenario: Option<EffectScenario>,
     /// Seed of the run, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
@@ -26,7 +26,7 @@ pub struct CrashAtEveryEffect {
     #[arg(long, requires_all = ["scenario", "point", "loss"])]
     member: Option<usize>,
     /// Crash point of that variant, counted from 0.
-    #[arg(long, visible_alias = "place", requires = "member")]
+    #[arg(long, requires = "member")]
     point: Option<u64>,
     /// Unflushed data that the disk loses in that variant.
     #[arg(long, requires = "member", value_parser = parse_loss)]

@@ -112,7 +112,7 @@ impl Mutants {
 }
 
 /// Exit code 0: each example got the right verdict; 1: one did not; 2: the tests could not be built.
-pub fn test_checks() -> ExitCode {
+fn test_checks() -> ExitCode {
     let workspace = workspace();
     if !workspace.join("sim/tools/tests").is_dir() {
         return refuse(

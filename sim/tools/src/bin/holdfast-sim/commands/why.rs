@@ -130,20 +130,18 @@ fn count(reruns: &[Rerun], change: impl Fn(&Rerun) -> Trial + Sync) -> [usize; 2
 
 fn print_without(fault: &Fault, reruns: &[Rerun]) {
     let Fault { line, text, .. } = fault;
-    // Files of earlier releases have faults in their table, and these have no line.
-    let place = if *line == 0 { "this fault".to_owned() } else { format!("line {line}") };
     let without = |rerun: &Rerun| rerun.without(std::slice::from_ref(fault));
     let (sample, rest) = reruns.split_at(reruns.len().min(SAMPLE_SEEDS));
 
     let [mut same, mut other] = count(sample, without);
     if same == sample.len() && rest.len() > SAMPLE_SEEDS {
-        return println!("Without {place}, it happens with all of the first {same} of them: {text}.");
+        return println!("Without line {line}, it happens with all of the first {same} of them: {text}.");
     }
 
     let [further_same, further_other] = count(rest, without);
     same += further_same;
     other += further_other;
-    println!("Without {place}, it happens with {same} of them: {text}.");
+    println!("Without line {line}, it happens with {same} of them: {text}.");
     if other > 0 {
         println!("  With {other} of them, a step fails or a lock or lease is lost in another way.");
     }
