@@ -12,11 +12,6 @@ macro_rules! counts {
             pub fn add(&mut self, other: &$type) {
                 $(self.$name += other.$name;)*
             }
-
-            /// Each counter with its name.
-            pub fn each(&self) -> Vec<(&'static str, u64)> {
-                vec![$((stringify!($name), self.$name),)*]
-            }
         }
     };
 }

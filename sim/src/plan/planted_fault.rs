@@ -107,10 +107,6 @@ impl PlantedFault {
         }
     }
 
-    pub fn by_name(name: &str) -> Option<PlantedFault> {
-        PlantedFault::ALL.into_iter().find(|planted| planted.name() == name)
-    }
-
     /// The profile whose runs detect it soonest.
     pub fn best_profile(self) -> Profile {
         match self {

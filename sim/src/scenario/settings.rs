@@ -91,13 +91,7 @@ pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     Ok(())
 }
 
-const PLANTED: Plain<PlantedFault> = Plain(
-    |item| match PlantedFault::by_name(&item.text()?) {
-        Some(planted) => Ok(planted),
-        None => item.choice(PlantedFault::NAMES),
-    },
-    |planted| quoted(planted.name()),
-);
+const PLANTED: OneOf<PlantedFault> = OneOf(PlantedFault::NAMES);
 
 /// Lists the effects of failed flushes and power losses on the disks of all members.
 fn shared_disk(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {

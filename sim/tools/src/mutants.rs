@@ -9,7 +9,6 @@ mod patch;
 mod published;
 mod results;
 mod ring;
-mod sample;
 mod scenarios;
 mod switches;
 mod tools;
@@ -24,7 +23,6 @@ use holdfast_sim::workspace::Unreadable;
 pub use patch::Patch;
 use results::{Key, MutantResult, Results, Table};
 pub use ring::Ring;
-pub use sample::Sample;
 pub use scenarios::check_names;
 use tools::{Tool, Tools};
 pub use tree::Tree;
@@ -78,10 +76,6 @@ pub enum MutationError {
     Git {
         output: String,
     },
-    /// cargo-mutants has not listed its changes.
-    List {
-        output: String,
-    },
     /// The tree fails without a mutant, so nothing can be learned from mutants.
     Control {
         check: String,
@@ -114,12 +108,6 @@ impl fmt::Display for MutationError {
             MutationError::File { path, what } => write!(f, "{}: {what}", path.display()),
             MutationError::Build { output } => write!(f, "the tree cannot be built:\n{output}"),
             MutationError::Git { output } => write!(f, "git: {output}"),
-            MutationError::List { output } => {
-                write!(
-                    f,
-                    "no changes were listed; `cargo install --locked cargo-mutants` may help:\n{output}"
-                )
-            }
             MutationError::Control { check, message } => {
                 write!(f, "the tree without any mutant fails: {check}  {message}")
             }

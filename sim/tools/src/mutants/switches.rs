@@ -1,8 +1,7 @@
 //! Rewrites a file of the core so that it contains several changes, each behind a switch.
 //!
-//! A process reads from its environment which switches are on, and prints `reached 7` when it first asks for that one.
+//! A process reads from its environment which switch is on.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -13,28 +12,19 @@ use super::MutationError;
 /// The file that receives the switches.
 pub const ROOT_OF_CORE: &str = "core/src/lib.rs";
 
-/// The variable with the numbers of the switches that are on, separated by commas.
-pub const VARIABLE: &str = "HOLDFAST_SWITCHES";
+/// The variable with the number of the switch that is on.
+pub const VARIABLE: &str = "HOLDFAST_SWITCH";
 
-/// Adds the switches with numbers below `count` to the root of the core. `pick` asks for its switch only if the two
-/// values differ, so that a change of `<` to `<=` counts as reached only at the boundary.
-pub fn with_switches(root: &str, count: usize) -> String {
+/// Adds the switches to the root of the core.
+pub fn with_switches(root: &str) -> String {
     format!(
         r#"#![allow(warnings, arithmetic_overflow, unconditional_panic)] {root}
 mod switches {{
-    static SWITCHES: [std::sync::OnceLock<bool>; {count}] = [const {{ std::sync::OnceLock::new() }}; {count}];
+    static CHOSEN: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();
 
     #[inline]
     pub fn on(number: usize) -> bool {{
-        *SWITCHES[number].get_or_init(|| {{
-            println!("reached {{number}}");
-            std::env::var("{VARIABLE}").is_ok_and(|list| list.split(',').any(|on| on.parse() == Ok(number)))
-        }})
-    }}
-
-    #[inline]
-    pub fn pick(number: usize, original: bool, changed: bool) -> bool {{
-        original != (original != changed && on(number))
+        *CHOSEN.get_or_init(|| std::env::var("{VARIABLE}").ok()?.parse().ok()) == Some(number)
     }}
 }}
 "#
@@ -44,27 +34,16 @@ mod switches {{
 /// The text that puts one change behind its switch.
 #[derive(Clone, Debug)]
 pub struct Switch {
-    pub number: usize,
-    /// The bytes of the file that it encloses.
-    pub bytes: Range<usize>,
-    /// Among switches that enclose the same bytes, those with a lower depth are outside.
-    pub depth: u8,
-    pub before: String,
-    /// Enclosed bytes that it replaces, and their new text.
-    pub middle: Option<(Range<usize>, String)>,
-    pub after: String,
+    number: usize,
+    /// The byte of the file before which the text is inserted.
+    at: usize,
+    text: String,
 }
 
 impl Switch {
-    /// Makes the function whose body has these bytes return the value of another expression.
-    pub fn returning(number: usize, bytes: Range<usize>, expression: &str) -> Switch {
-        let before = format!("if crate::switches::on({number}) {{ return {expression}; }} ");
-        Switch { number, bytes, depth: 0, before, middle: None, after: String::new() }
-    }
-
-    /// Whether both replace the same bytes, so that a file cannot contain both.
-    pub fn conflicts_with(&self, other: &Switch) -> bool {
-        self.middle.is_some() && self.middle == other.middle
+    /// Makes the function whose body begins at this byte return the value of another expression.
+    pub fn returning(number: usize, at: usize, expression: &str) -> Switch {
+        Switch { number, at, text: format!("if crate::switches::on({number}) {{ return {expression}; }} ") }
     }
 }
 
@@ -78,38 +57,26 @@ pub struct Rewritten {
 
 impl Rewritten {
     pub fn new(source: &str, mut switches: Vec<&Switch>) -> Rewritten {
-        switches.sort_by_key(|switch| (switch.bytes.start, Reverse(switch.bytes.end), switch.depth));
-        let mut edits = Vec::new();
-        for (at, switch) in switches.iter().enumerate() {
-            let Range { start, end } = switch.bytes;
-            // At the same byte, inner switches end first, and then outer ones begin first.
-            let rank = at as isize + 1;
-            edits.push((start..start, rank, at, &switch.before));
-            edits.extend(switch.middle.iter().map(|(bytes, text)| (bytes.clone(), 0, at, text)));
-            edits.push((end..end, -rank, at, &switch.after));
-        }
-        edits.sort_by_key(|(bytes, rank, ..)| (bytes.start, *rank));
+        switches.sort_by_key(|switch| switch.at);
+
         let mut text = String::new();
-        let mut places: Vec<_> = switches.iter().map(|switch| (switch.number, 0..0)).collect();
+        let mut places = Vec::new();
         let mut copied = 0;
-        for (bytes, rank, at, new) in edits {
-            text.push_str(&source[copied..bytes.start]);
-            if rank > 0 {
-                places[at].1.start = text.len();
-            }
-            text.push_str(new);
-            places[at].1.end = text.len();
-            copied = bytes.end;
+        for switch in switches {
+            text.push_str(&source[copied..switch.at]);
+            places.push((switch.number, text.len()..text.len() + switch.text.len()));
+            text.push_str(&switch.text);
+            copied = switch.at;
         }
         text.push_str(&source[copied..]);
         Rewritten { text, places }
     }
 
-    /// The switch that most likely causes an error at this byte: the innermost one around it, or else the nearest.
+    /// The switch that most likely causes an error at this byte: the one around it, or else the nearest.
     pub fn switch_at(&self, byte: usize) -> Option<usize> {
         let distance =
             |place: &Range<usize>| place.start.saturating_sub(byte) + byte.saturating_sub(place.end);
-        self.places.iter().min_by_key(|(_, place)| (distance(place), place.len())).map(|(number, _)| *number)
+        self.places.iter().min_by_key(|(_, place)| distance(place)).map(|(number, _)| *number)
     }
 }
 
@@ -143,7 +110,7 @@ mod tests {
     #[test]
     fn errors_are_traced_to_switches_also_through_macros() {
         let source = "fn f() { 1 }";
-        let switch = Switch::returning(4, 9..10, "vec![]");
+        let switch = Switch::returning(4, 9, "vec![]");
         let files = BTreeMap::from([("a.rs", Rewritten::new(source, vec![&switch]))]);
         let at_fault = |level: &str, span: &Value| {
             let line = json!({"message": {"level": level, "spans": [span], "rendered": "it is wrong"}});

@@ -145,7 +145,7 @@ impl<'a> Tools<'a> {
             let rewritten = Rewritten::new(source, switches.map(|(_, switch)| switch).collect());
 
             match file {
-                ROOT_OF_CORE => self.tree.write(file, &with_switches(&rewritten.text, self.patches.len()))?,
+                ROOT_OF_CORE => self.tree.write(file, &with_switches(&rewritten.text))?,
                 _ => self.tree.write(file, &rewritten.text)?,
             }
             files.insert(file, rewritten);
@@ -170,7 +170,7 @@ fn switch_bodies(number: usize, source: &str, changed: &str) -> Option<Vec<Switc
     let different = pairs.filter(|(old, new)| source[old.clone()] != changed[new.clone()]);
     Some(
         different
-            .map(|(old, new)| Switch::returning(number, old, &format!("{{{}}}", &changed[new])))
+            .map(|(old, new)| Switch::returning(number, old.start, &format!("{{{}}}", &changed[new])))
             .collect(),
     )
 }

@@ -1,7 +1,6 @@
 //! The subcommands, and the arguments that several of them share.
 
 mod check_determinism;
-mod corpus;
 mod crash_states;
 mod demo;
 mod every_effect;
@@ -17,10 +16,8 @@ mod new;
 mod recording;
 mod replay;
 mod run;
-mod sample;
 mod scenarios;
 mod shrink;
-mod stats;
 mod story;
 mod why;
 
@@ -71,20 +68,10 @@ enum Command {
     Explain(explain::Explain),
     /// Reduce a failing run to a short scenario file that fails the same check.
     Shrink(shrink::ShrinkArgs),
-    /// Print the faults and situations that earlier runs in this directory have covered, by commit.
-    Stats(stats::Stats),
     /// Run many seeds, and print what the checks have forgiven and which faults were held back.
     Exceptions(exceptions::Exceptions),
     /// Plant known bugs one by one in a copy of the sources, and check that the simulator finds each.
     Mutants(mutants::Mutants),
-    /// Plant a random sample of the changes that cargo-mutants lists, and count those that random seeds find.
-    Sample(sample::SampleArgs),
-    /// The process in which `sample` runs a seed.
-    #[command(hide = true)]
-    Outcome {
-        #[arg(long)]
-        seed: u64,
-    },
     /// Run one seed and export its clients' history for another linearizability checker.
     History(history::History),
     /// Check recovery from many states in which a crash can leave the log and the checkpoints.
@@ -110,11 +97,8 @@ pub fn main() -> ExitCode {
         Command::Replay(replay) => replay.run(),
         Command::Explain(explain) => explain.run(),
         Command::Shrink(shrink) => shrink.run(),
-        Command::Stats(stats) => stats.run(),
         Command::Exceptions(exceptions) => exceptions.run(),
         Command::Mutants(mutants) => mutants.run(),
-        Command::Sample(sample) => sample.run(),
-        Command::Outcome { seed } => sample::print_outcome(seed),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),
         Command::CrashAtEveryEffect(effects) => effects.run(),

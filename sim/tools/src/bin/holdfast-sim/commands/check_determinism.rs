@@ -28,9 +28,6 @@ impl CheckDeterminism {
         if !self.many.scenarios.is_empty() {
             return scenarios::run(&self.many, true);
         }
-        if self.many.failed {
-            return refuse("`--failed` needs the subcommand `run`");
-        }
         match self.with.clone().map_or_else(std::env::current_exe, Ok) {
             Ok(program) => run(&self.many, &program),
             Err(error) => refuse(&format!("this program cannot be found: {error}")),

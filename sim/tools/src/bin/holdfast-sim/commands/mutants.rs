@@ -2,11 +2,10 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::TEST_SEEDS;
 use holdfast_sim::workspace::{cargo, workspace};
-use holdfast_sim_tools::mutants::{MutationRun, Ring, Sample};
+use holdfast_sim_tools::mutants::{MutationRun, Ring};
 
-use super::{parse_seed, refuse, sample};
+use super::{parse_seed, refuse};
 
 #[derive(clap::Args)]
 pub struct Mutants {
@@ -19,12 +18,6 @@ pub struct Mutants {
     /// Test the checks instead, with examples that they must accept or refuse. All of them run, whatever --only says.
     #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "table", "fresh"])]
     checks: bool,
-    /// Test machine-made mutants instead, as `sample` does. --only then takes the beginning of a path.
-    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "checks"])]
-    generic: bool,
-    /// Number of machine-made mutants.
-    #[arg(long, default_value_t = 200, requires = "generic")]
-    count: usize,
     /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
     seeds: Option<u64>,
@@ -54,9 +47,6 @@ impl Mutants {
     pub fn run(&self) -> ExitCode {
         if self.checks {
             return test_checks();
-        }
-        if self.generic {
-            return sample::judge(&self.sample());
         }
 
         let ring = if self.ring2 { Ring::Server } else { Ring::Core };
@@ -92,21 +82,6 @@ impl Mutants {
                 eprintln!("mutants: {error}");
                 ExitCode::from(2)
             }
-        }
-    }
-
-    fn sample(&self) -> Sample {
-        Sample {
-            workspace: workspace(),
-            count: self.count,
-            only: self.only.clone().unwrap_or_default(),
-            since: None,
-            fresh: self.fresh,
-            draw: self.from,
-            base: holdfast_sim::seeds::base(),
-            seeds: if self.table { 0 } else { TEST_SEEDS },
-            alone_seeds: sample::DEFAULT_ALONE_SEEDS,
-            jobs: self.jobs,
         }
     }
 }

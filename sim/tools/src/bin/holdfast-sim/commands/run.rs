@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{SeedResults, SeedRunner, Worlds};
 
-use super::{corpus, failures, parse_profile, parse_seed, parse_worlds, scenarios};
+use super::{failures, parse_profile, parse_seed, parse_worlds, scenarios};
 
 #[derive(clap::Args, Clone)]
 pub struct Many {
@@ -34,11 +34,8 @@ pub struct Many {
     #[arg(long)]
     pub members: Option<usize>,
     /// Run only this small world, such as `memory`, or only the full mix (`full`); default: drawn from each seed.
-    #[arg(long, value_parser = parse_worlds, conflicts_with_all = ["scenarios", "profile", "members", "failed"])]
+    #[arg(long, value_parser = parse_worlds, conflicts_with_all = ["scenarios", "profile", "members"])]
     pub world: Option<Worlds>,
-    /// Repeat the runs that failed earlier in this directory. Those that pass now are removed from the list.
-    #[arg(long, conflicts_with_all = ["scenarios", "profile", "members", "minutes", "seeds"])]
-    pub failed: bool,
     /// Stop after this many failures.
     #[arg(long, default_value_t = 5)]
     pub failures: usize,
@@ -48,9 +45,6 @@ impl Many {
     pub fn run(&self) -> ExitCode {
         if !self.scenarios.is_empty() {
             return scenarios::run(self, false);
-        }
-        if self.failed {
-            return corpus::run_failed();
         }
         let start = Instant::now();
         let results = self.runner(start).run();
@@ -62,7 +56,6 @@ impl Many {
             println!("requests and commands not reached: {:?}", results.coverage.missing());
             println!("features that met in fewer than 15 runs: {:?}", results.pairs.rare(15));
         }
-        corpus::add_results(&results);
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
         code
     }

@@ -10,7 +10,7 @@ use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 
 use super::run::Many;
-use super::{corpus, failures, refuse};
+use super::{failures, refuse};
 
 /// Default number of seeds for each scenario.
 const SEEDS: u64 = 100;
@@ -56,7 +56,6 @@ pub fn run(many: &Many, is_repeated: bool) -> ExitCode {
         }
         all.merge(results);
     }
-    corpus::add_results(&all);
     println!("{}", all.summary(start.elapsed().as_secs_f64()));
     ExitCode::from(code)
 }
