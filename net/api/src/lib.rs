@@ -23,6 +23,7 @@ pub mod proto;
 pub mod replacement;
 pub mod request_message;
 pub mod server_info;
+pub mod text_file;
 #[cfg(not(madsim))]
 pub mod tls;
 pub mod wire;

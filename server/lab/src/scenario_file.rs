@@ -4,8 +4,8 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
+use holdfast_api::text_file::{self, TextFileError};
 use holdfast_core::request::Request;
-use holdfast_member::config::text_file::{self, ReadError};
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::Format;
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
@@ -44,7 +44,7 @@ pub struct Scenario {
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
     #[error(transparent)]
-    Read(#[from] ReadError),
+    Read(#[from] TextFileError),
     #[error("{name}:{line}: {what}")]
     Invalid { name: String, line: u32, what: String },
 }

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 
-use holdfast_member::config::text_file::ReadError;
+use holdfast_api::text_file::TextFileError;
 use holdfast_member::config::{ReadContext, ServerConfig, StartAction, parse};
 use holdfast_member::http::ports;
 
@@ -52,7 +52,7 @@ impl LabSettings {
         let cluster: Vec<String> =
             names.iter().enumerate().map(|(index, name)| format!("{name}={}", peer_url(index))).collect();
         let reason = "members of a lab cannot have a configuration file";
-        let no_file = |path: &str| Err(ReadError::Refused { path: path.to_owned(), reason });
+        let no_file = |path: &str| Err(TextFileError::Refused { path: path.to_owned(), reason });
         let context = ReadContext { read_file: &no_file, ..ReadContext::EMPTY };
         let (ports, reservations) = self.client_ports()?;
         let mut configs = Vec::new();

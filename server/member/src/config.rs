@@ -37,7 +37,6 @@ mod storage;
 mod store;
 pub mod suggest;
 pub mod table;
-pub mod text_file;
 mod traces;
 pub(crate) mod value;
 mod yaml;
@@ -52,7 +51,8 @@ pub use cluster::{ClusterError, ClusterSettings, ClusterState, MemberUrls, parse
 pub use command_line::CLIENT_COMMANDS;
 pub use discovery::{Discovery, Service};
 pub use help::ETCD_VERSION;
-pub use holdfast_core::url::{self, Url};
+pub use holdfast_api::text_file::{self, TextFileError};
+use holdfast_core::url::{self, Url};
 pub use listen::ListenUrls;
 pub use logs::{LogFormat, LogLevel, LogOutput, LogSettings, Rotation};
 pub use machine::Machine;
@@ -65,7 +65,6 @@ pub use security::Security;
 pub use server::{Remarks, ServerConfig};
 pub use storage::{RecordingSettings, StorageSettings};
 pub use store::StoreSettings;
-use text_file::ReadError;
 pub(crate) use traces::TraceSettings;
 use value::Settings;
 
@@ -77,7 +76,7 @@ pub struct ReadContext<'a> {
     /// All environment variables.
     pub environment: &'a [(String, String)],
     /// Returns the text of a file, or why it cannot be read.
-    pub read_file: &'a dyn Fn(&str) -> Result<String, ReadError>,
+    pub read_file: &'a dyn Fn(&str) -> Result<String, TextFileError>,
     /// Called only if a listener has 0.0.0.0 and no advertised URL was given.
     pub default_host: DefaultHost<'a>,
 }
@@ -86,7 +85,9 @@ impl ReadContext<'_> {
     /// A context without variables, files or an address, so that only the arguments count.
     pub const EMPTY: ReadContext<'static> = ReadContext {
         environment: &[],
-        read_file: &|path| Err(ReadError::Refused { path: path.to_owned(), reason: "no file is read here" }),
+        read_file: &|path| {
+            Err(TextFileError::Refused { path: path.to_owned(), reason: "no file is read here" })
+        },
         default_host: &|| None,
     };
 }

@@ -91,7 +91,7 @@ pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     Ok(())
 }
 
-const PLANTED: OneOf<PlantedFault> = OneOf(PlantedFault::NAMES);
+const PLANTED: OneOf<'_, PlantedFault> = OneOf(PlantedFault::NAMES);
 
 /// Lists the effects of failed flushes and power losses on the disks of all members.
 fn shared_disk(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use holdfast_api::text_file;
 use holdfast_core::quotas::QuotaRules;
 
+use super::MemorySettings;
 use super::report::Report;
 use super::value::Settings;
-use super::{MemorySettings, text_file};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QuotasFile {

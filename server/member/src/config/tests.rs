@@ -26,7 +26,7 @@ pub(super) fn run_with(
         variables.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     let read_file = |path: &str| match file {
         Some(text) if path == "/etc/holdfast.yml" => Ok(text.to_owned()),
-        _ => Err(ReadError::Open { path: path.to_owned(), error: std::io::Error::other("no such file") }),
+        _ => Err(TextFileError::Open { path: path.to_owned(), error: std::io::Error::other("no such file") }),
     };
     let default_host = || Some("10.0.0.7".to_owned());
     parse(

@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_api::text_file;
+
 use super::Error;
-use crate::config::{self, Discovery, LogSettings, ReadContext, ServerConfig, StartAction, Url, text_file};
+use crate::config::{self, Discovery, LogSettings, ReadContext, ServerConfig, StartAction, Url};
 use crate::http::ports::Port;
 
 /// Errors: those of the `holdfast` program, and each flag that would affect the whole process.

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_api::text_file::{self, TextFileError};
 use holdfast_core::request::Member;
 use thiserror::Error;
 
-use crate::config::text_file::{self, ReadError};
 use crate::config::{ClusterSettings, Url};
 
 /// Limit of the hosts in a file. The leader connects to each of them in every round.
@@ -32,7 +32,7 @@ impl Host {
 #[derive(Debug, Error)]
 pub enum ListError {
     #[error(transparent)]
-    Read(#[from] ReadError),
+    Read(#[from] TextFileError),
     #[error("{}:{line}: {why}", file.display())]
     Line { file: PathBuf, line: usize, why: LineError },
     #[error("{} lacks the line of this host, {own}", file.display())]

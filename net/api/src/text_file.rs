@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use holdfast_api::go::system::error_text;
+use crate::go::system::error_text;
 use thiserror::Error;
 
 /// Longer files are refused. They are a mistake, such as the path of a backup or of a device.
@@ -15,7 +15,7 @@ const FILE_MIB_MAX: u64 = 16;
 /// Why a file cannot be read as text.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum ReadError {
+pub enum TextFileError {
     #[error("open {path}: {}", error_text(error))]
     Open { path: String, error: std::io::Error },
     #[error("{path}:{line}: the file is not UTF-8 or UTF-16; save it as UTF-8")]
@@ -27,15 +27,15 @@ pub enum ReadError {
 }
 
 /// Returns the text of a file in UTF-8 or UTF-16, without a byte order mark.
-pub fn read(file: &Path) -> Result<String, ReadError> {
+pub fn read(file: &Path) -> Result<String, TextFileError> {
     let path = || file.display().to_string();
     let bytes_max = FILE_MIB_MAX << 20;
     let mut bytes = Vec::new();
     let length = File::open(file).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
-    if length.map_err(|error| ReadError::Open { path: path(), error })? as u64 > bytes_max {
-        return Err(ReadError::TooLong { path: path() });
+    if length.map_err(|error| TextFileError::Open { path: path(), error })? as u64 > bytes_max {
+        return Err(TextFileError::TooLong { path: path() });
     }
-    decode(&bytes).map_err(|line| ReadError::Encoding { path: path(), line })
+    decode(&bytes).map_err(|line| TextFileError::Encoding { path: path(), line })
 }
 
 /// Errors: the line of the first invalid character, counted from 1.
