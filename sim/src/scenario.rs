@@ -17,6 +17,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use encoding_rs::UTF_8;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{FLAG, ID, List, OneOf, Plain, TEXT, quoted};
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
@@ -129,13 +130,20 @@ impl Scenario {
     /// Reads a file. Errors: the first problem in it, with its line.
     pub fn read(path: &Path) -> Result<Scenario, ScenarioError> {
         let error = |what: String| ScenarioError { path: path.to_owned(), line: 0, what };
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         let length =
-            File::open(path).and_then(|file| file.take((FILE_MIB_MAX << 20) + 1).read_to_string(&mut text));
+            File::open(path).and_then(|file| file.take((FILE_MIB_MAX << 20) + 1).read_to_end(&mut bytes));
         if length.map_err(|cause| error(cause.to_string()))? as u64 > FILE_MIB_MAX << 20 {
             return Err(error(format!("the file is longer than {FILE_MIB_MAX} MiB")));
         }
-        Scenario::parse(path, text)
+
+        let (text, _, has_errors) = UTF_8.decode(&bytes);
+        if has_errors {
+            return Err(error(
+                "the file is not UTF-8, or UTF-16 with a byte order mark; save it as UTF-8".to_owned(),
+            ));
+        }
+        Scenario::parse(path, text.into_owned())
     }
 
     /// Parses the text of a scenario file; `path` is used in messages.

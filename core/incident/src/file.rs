@@ -3,6 +3,7 @@
 //! Shape: lines of JSON. The first one is the header, and the last one marks the end. Each member has a line `timeline`
 //! that is followed by its entries, or a line `missing`.
 
+use encoding_rs::UTF_8;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -82,8 +83,11 @@ pub fn write(incident: &Incident) -> String {
 /// Reads a file as far as it is whole. The member at which it is cut counts as missing, since its timeline would
 /// suggest that nothing has happened to it afterwards.
 pub fn read(bytes: &[u8]) -> Result<(Incident, Damage), FileError> {
-    let text = String::from_utf8_lossy(bytes);
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(|line| serde_json::from_str(line).ok());
+    let (text, _, has_errors) = UTF_8.decode(bytes);
+    let is_damaged = |line: &str| has_errors && line.contains(char::REPLACEMENT_CHARACTER);
+    let mut lines =
+        text.lines().map(|line| if is_damaged(line) { None } else { serde_json::from_str(line).ok() });
+
     let Some(Some(Line::HoldfastIncident { format, since_ms, until_ms, is_redacted })) = lines.next() else {
         return Err(FileError::NoHeader);
     };

@@ -1,7 +1,9 @@
 //! Prompts and progress bars.
 
 use std::io::{self, BufRead, IsTerminal as _, Write as _};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
+use holdfast_api::text_file::LineDecoder;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 /// Exit code after Ctrl-C at a prompt, as of etcdctl.
@@ -13,7 +15,7 @@ pub fn prompt_hidden(prompt: &str) -> io::Result<String> {
     stdout.write_all(prompt.as_bytes())?;
     stdout.flush()?;
     let stdin = io::stdin();
-    let line = if stdin.is_terminal() { read_hidden(&stdin)? } else { Typed::Line(read_line()?) };
+    let line = if stdin.is_terminal() { read_hidden(&stdin)? } else { Typed::Line(read_answer()?) };
     stdout.write_all(b"\n")?;
     match line {
         Typed::Line(line) => Ok(line),
@@ -24,17 +26,23 @@ pub fn prompt_hidden(prompt: &str) -> io::Result<String> {
 /// Asks a question, and returns whether the answer is yes. Connections are served meanwhile.
 pub(crate) async fn confirm(question: &str) -> io::Result<bool> {
     io::stderr().write_all(question.as_bytes())?;
-    let answer = tokio::task::spawn_blocking(read_line).await??;
+    let answer = tokio::task::spawn_blocking(read_answer).await??;
     if !io::stdin().is_terminal() {
         io::stderr().write_all(b"\n")?;
     }
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-fn read_line() -> io::Result<String> {
-    let mut line = String::new();
-    io::stdin().lock().read_line(&mut line)?;
-    Ok(line.trim_end_matches(['\n', '\r']).to_owned())
+/// Returns the next line of standard input with its line break, or an empty text at the end.
+pub(crate) fn read_line() -> io::Result<String> {
+    // All readers share it, since only the first line shows the encoding.
+    static DECODER: LazyLock<Mutex<LineDecoder>> = LazyLock::new(Mutex::default);
+
+    DECODER.lock().unwrap_or_else(PoisonError::into_inner).read_line(io::stdin().lock())
+}
+
+fn read_answer() -> io::Result<String> {
+    Ok(read_line()?.trim_end_matches(['\n', '\r']).to_owned())
 }
 
 /// What was typed at a prompt.

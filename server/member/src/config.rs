@@ -51,8 +51,8 @@ pub use cluster::{ClusterError, ClusterSettings, ClusterState, MemberUrls, parse
 pub use command_line::CLIENT_COMMANDS;
 pub use discovery::{Discovery, Service};
 pub use help::ETCD_VERSION;
-pub use holdfast_api::text_file::{self, TextFileError};
-use holdfast_core::url::{self, Url};
+use holdfast_api::text_file::{self, TextFileError};
+pub use holdfast_core::url::{self, Url};
 pub use listen::ListenUrls;
 pub use logs::{LogFormat, LogLevel, LogOutput, LogSettings, Rotation};
 pub use machine::Machine;

@@ -1,7 +1,10 @@
 //! Reads PEM files with certificates, keys and authorities.
 
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use encoding_rs::UTF_8;
 
 use super::certificate::Certificate;
 use super::public_key::PublicKey;
@@ -30,8 +33,8 @@ pub fn identity(cert_file: &str, key_file: &str) -> Result<Arc<SingleCertAndKey>
 /// Reads the first key of a file, in PKCS#8, PKCS#1 or SEC1. Errors: the file has no key that can be read, in one line.
 pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
     let bytes = read(path)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
-        let text = String::from_utf8_lossy(&bytes);
+    let text = pem_text(&bytes);
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
         if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
             return format!(
                 "{path}: the key is encrypted, and the server cannot request its passphrase; \
@@ -48,7 +51,7 @@ pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
 /// Reads all certificates of a file. Errors: the file cannot be read or has no certificate, in one line.
 pub fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let bytes = read(path)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem_text(&bytes).as_bytes()).collect();
     let all = all.map_err(|error| format!("{path}: {error}"))?;
     if all.is_empty() { Err(format!("{path}: the file has no certificate")) } else { Ok(all) }
 }
@@ -76,7 +79,11 @@ pub fn system_certificates() -> Vec<CertificateDer<'static>> {
     let directories = variable("SSL_CERT_DIR").unwrap_or_else(|| DIRECTORIES.into());
     let paths = std::env::split_paths(&directories).flat_map(|directory| files_in(&directory));
     let contents = bundle.into_iter().chain(paths.filter_map(|path| std::fs::read(path).ok()));
-    contents.flat_map(|bytes| CertificateDer::pem_slice_iter(&bytes).flatten().collect::<Vec<_>>()).collect()
+    contents
+        .flat_map(|bytes| {
+            CertificateDer::pem_slice_iter(pem_text(&bytes).as_bytes()).flatten().collect::<Vec<_>>()
+        })
+        .collect()
 }
 
 /// The files of a directory, sorted by name. Links to a name in the same directory, as `openssl rehash` creates them,
@@ -87,6 +94,11 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = paths.filter(|path| path.is_file() && !is_alias(path)).collect();
     files.sort();
     files
+}
+
+/// The text of a PEM file. As in Go, it may have any bytes between its blocks. An invalid one in a block is no base64.
+pub fn pem_text(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 /// Reads a whole file. Errors: the text is that of Go.
@@ -125,6 +137,7 @@ mod tests {
         let (certificate, key) = pair(&PKCS_ECDSA_P256_SHA256);
         let other = pair(&PKCS_ECDSA_P384_SHA384).0;
         for (what, text) in [
+            ("a byte order mark", format!("\u{feff}{certificate}{key}")),
             ("as usual", format!("{certificate}{key}")),
             ("key first", format!("{key}{certificate}")),
             ("a chain", format!("{certificate}{other}{key}")),
@@ -137,6 +150,12 @@ mod tests {
             std::fs::write(&path, text).expect("a temporary directory is created");
             let read = identity(&path, &path);
             assert!(read.is_ok(), "{what}: {read:?}");
+        }
+        let utf16 = format!("\u{feff}{certificate}{key}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let latin1 = [b"friendlyName: Z\xfcrich\n", certificate.as_bytes(), key.as_bytes()].concat();
+        for bytes in [utf16, latin1] {
+            std::fs::write(&path, bytes).expect("a temporary directory is created");
+            identity(&path, &path).expect("the blocks are valid");
         }
         for (text, why) in [
             (format!("{other}{key}"), "tls: private key does not match public key"),

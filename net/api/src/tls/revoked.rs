@@ -27,7 +27,7 @@ impl Revoked {
     /// Like `read`, with the contents of the file.
     pub fn parse(path: &str, bytes: &[u8]) -> Result<Revoked, String> {
         let lists: Result<Vec<CertificateRevocationListDer<'_>>, _> =
-            CertificateRevocationListDer::pem_slice_iter(bytes).collect();
+            CertificateRevocationListDer::pem_slice_iter(files::pem_text(bytes).as_bytes()).collect();
         let mut lists = lists.map_err(|error| format!("{path}: {error}"))?;
         if lists.is_empty() {
             lists.push(CertificateRevocationListDer::from(bytes));

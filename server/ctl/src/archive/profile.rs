@@ -1,10 +1,10 @@
 //! The profile in `~/.aws/config` and `~/.aws/credentials`.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::PathBuf;
-use std::{env, fs};
 
-use holdfast_api::go::system::error_text;
+use holdfast_api::text_file;
 
 #[derive(Debug)]
 pub struct Profile {
@@ -42,7 +42,7 @@ fn read_file(path_variable: &str, name: &str) -> Result<String, String> {
         return Ok(String::new());
     };
 
-    fs::read_to_string(&path).map_err(|error| format!("read {}: {}", path.display(), error_text(&error)))
+    text_file::read(&path).map_err(|error| error.to_string())
 }
 
 fn settings_of(profile: &str, config: &str, credentials: &str) -> BTreeMap<String, String> {
@@ -63,7 +63,7 @@ fn section(text: &str, heading: &[&str]) -> BTreeMap<String, String> {
     // The indentation of the line that has begun the settings of another service.
     let mut other_service = None;
 
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let indentation = line.len() - line.trim_start().len();
         let line = line.trim();
 
@@ -91,8 +91,7 @@ mod tests {
     fn only_the_chosen_profile_and_its_service_are_read() {
         let config = "[default]\nregion: a\n[profile  backup]\nservices = own\n\
                       [services own]\ns3 =\n  endpoint_url = right\nsts =\n  endpoint_url = wrong\n";
-        let credentials =
-            "\u{feff}[default]\r\nKEY=a\r\n# token = old\r\n\r\n[backup] ; nightly\ntoken = c=\n";
+        let credentials = "[default]\r\nKEY=a\r\n# token = old\r\n\r\n[backup] ; nightly\ntoken = c=\n";
         let read = |profile| format!("{:?}", settings_of(profile, config, credentials));
 
         assert_eq!(read("default"), r#"{"key": "a", "region": "a"}"#);

@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use encoding_rs::UTF_8;
 use flate2::Compression;
 use flate2::bufread::{ZlibDecoder, ZlibEncoder};
 use holdfast_api::go::system::error_text;
@@ -54,8 +55,10 @@ impl Key {
         let failed = |why: &str| Exit::error(format!("--encryption-key-file={}: {why}", path.display()));
         let bytes = File::open(path).and_then(|file| read_up_to(file, KEY_BYTES.end() + 1));
         let bytes = bytes.map_err(|error| failed(&error_text(&error)))?;
-        let key = str::from_utf8(&bytes)
-            .map_or(&bytes[..], |text| text.trim_start_matches('\u{feff}').trim().as_bytes());
+
+        // Any other bytes are a binary key, even if they begin like UTF-16.
+        let (text, is_binary) = UTF_8.decode_with_bom_removal(&bytes);
+        let key = if is_binary { &bytes } else { text.trim().as_bytes() };
         if !KEY_BYTES.contains(&key.len()) || !KEY_BYTES.contains(&bytes.len()) {
             return Err(failed("a key has 32 to 4096 random bytes; create one with `openssl rand -hex 32`"));
         }

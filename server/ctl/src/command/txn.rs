@@ -1,6 +1,6 @@
 //! `txn`: reads the comparisons and requests of a transaction line by line.
 
-use std::io::{BufRead, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 
 use holdfast_api::go::number::parse_int;
 use holdfast_api::go::quote::{quoted, unquote_prefix};
@@ -16,6 +16,7 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
 use crate::output::print_line;
+use crate::terminal;
 
 const INTERACTIVE: Flag<bool> = Flag::bool("interactive", "prompt for each section").short('i');
 
@@ -47,7 +48,7 @@ async fn txn(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments("txn command does not accept argument"));
     }
     let (client, printer) = parsed.connect().await?;
-    let mut lines = Lines::new(std::io::stdin().lock(), std::io::stdin().is_terminal());
+    let mut lines = Lines::new(terminal::read_line, io::stdin().is_terminal());
     let interactive = parsed.get(INTERACTIVE);
     let prompt = |text| if interactive { print_line(text) } else { Ok(()) };
     prompt("compares:")?;
@@ -68,17 +69,16 @@ fn invalid(text: impl std::fmt::Display) -> Exit {
 
 /// The input, from a terminal or from a file.
 struct Lines<R> {
-    input: R,
+    read_line: R,
     /// At a terminal, the input ends with Ctrl-D, which cancels the transaction.
     is_terminal: bool,
-    is_first: bool,
     /// Whether a request has been read. After that, the end of a file also ends the remaining parts.
     has_request: bool,
 }
 
-impl<R: BufRead> Lines<R> {
-    fn new(input: R, is_terminal: bool) -> Lines<R> {
-        Lines { input, is_terminal, is_first: true, has_request: false }
+impl<R: FnMut() -> io::Result<String>> Lines<R> {
+    fn new(read_line: R, is_terminal: bool) -> Lines<R> {
+        Lines { read_line, is_terminal, has_request: false }
     }
 
     /// Returns the next line that is not a comment, or `None` for an empty line, which ends a part.
@@ -86,13 +86,9 @@ impl<R: BufRead> Lines<R> {
     /// Errors: the input ends too early.
     fn next(&mut self) -> Result<Option<String>, Exit> {
         loop {
-            let mut line = String::new();
-            self.input.read_line(&mut line).map_err(|error| invalid(unreadable(&error)))?;
+            let line = (self.read_line)().map_err(invalid)?;
             let is_last = !line.ends_with('\n');
-            // Windows saves text files with a byte order mark.
-            let text = if self.is_first { line.trim_start_matches('\u{feff}') } else { &line };
-            self.is_first = false;
-            let text = text.trim();
+            let text = line.trim();
             if is_last && (self.is_terminal || (text.is_empty() && !self.has_request)) {
                 return Err(invalid(
                     "EOF: the input ends before any request; an empty line ends the compares",
@@ -105,14 +101,7 @@ impl<R: BufRead> Lines<R> {
     }
 }
 
-fn unreadable(error: &std::io::Error) -> String {
-    match error.kind() {
-        std::io::ErrorKind::InvalidData => "the input is not UTF-8; save it as UTF-8".to_owned(),
-        _ => error.to_string(),
-    }
-}
-
-async fn read_ops(lines: &mut Lines<impl BufRead>) -> Result<Vec<pb::RequestOp>, Exit> {
+async fn read_ops(lines: &mut Lines<impl FnMut() -> io::Result<String>>) -> Result<Vec<pb::RequestOp>, Exit> {
     let mut ops = Vec::new();
     while let Some(line) = lines.next()? {
         ops.push(parse_op(&line).await?);
@@ -230,9 +219,14 @@ mod tests {
         assert!(parse_compare(r#"mod(k) > "1""#).is_err());
     }
 
+    fn lines(mut input: &[u8], is_terminal: bool) -> Lines<impl FnMut() -> io::Result<String>> {
+        let mut decoder = holdfast_api::text_file::LineDecoder::default();
+        Lines::new(move || decoder.read_line(&mut input), is_terminal)
+    }
+
     /// The number of comparisons and of the requests in both lists, or the error.
     async fn parts(text: &str) -> Result<[usize; 3], String> {
-        let mut lines = Lines::new(text.as_bytes(), false);
+        let mut lines = lines(text.as_bytes(), false);
         let read = async {
             let mut compares = 0;
             while lines.next()?.is_some() {
@@ -259,10 +253,9 @@ mod tests {
         for text in ["", "\n", &format!("{compare}\n"), compare, &format!("{compare}\n\n")] {
             assert!(parts(text).await.is_err_and(|why| why.starts_with("EOF: ")), "{text:?}");
         }
-        let utf16: Vec<u8> = "\u{feff}\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let refused = Lines::new(&utf16[..], false).next().expect_err("not UTF-8");
+        let refused = lines(b"Z\xfcrich\n", false).next().expect_err("not UTF-8");
         assert!(refused.text.is_some_and(|text| text.contains("UTF-8")));
-        assert!(Lines::new(&b"put a 1"[..], true).next().is_err(), "Ctrl-D takes a line back");
+        assert!(lines(b"put a 1", true).next().is_err(), "Ctrl-D takes a line back");
     }
 
     #[tokio::test]

@@ -1,7 +1,5 @@
 //! `user`: manages users.
 
-use std::io::BufRead as _;
-
 use holdfast_api::proto::{authpb, etcdserverpb as pb};
 
 use crate::cli::parsed_args::ParsedArgs;
@@ -57,8 +55,7 @@ fn one_argument(parsed: &ParsedArgs, command: &str) -> Result<String, Exit> {
 /// Prompts for the password twice. With `--interactive=false` it is a line of standard input.
 fn prompt_for_password(parsed: &ParsedArgs, user: &str) -> Result<String, Exit> {
     if !parsed.get(INTERACTIVE) {
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map_err(Exit::error)?;
+        let line = terminal::read_line().map_err(Exit::error)?;
         return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
     }
     let ask = |prompt: &str| {

@@ -10,7 +10,6 @@ use holdfast_client::Client;
 use holdfast_client::keys::prefix_range;
 use holdfast_client::watch::{WatchUpdate, Watcher};
 use holdfast_core::boundary::Event;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::broadcast;
 
 use super::argify::argify;
@@ -188,21 +187,17 @@ async fn run(command: &[OsString], update: &WatchUpdate, event: &Event) -> Comma
 /// Reads commands from standard input. `watch` adds a watch, `progress` requests the current revision for all of them.
 async fn interactive(parsed: &ParsedArgs, environment: &Environment) -> CommandResult {
     let (client, printer) = parsed.connect_to_stay().await?;
-    let mut lines = BufReader::new(tokio::io::stdin()).lines();
     let (progress, _) = broadcast::channel(16);
     let (failed, mut failure) = tokio::sync::mpsc::channel(1);
     loop {
         let line = tokio::select! {
-            line = lines.next_line() => line,
+            line = tokio::task::spawn_blocking(crate::terminal::read_line) => line.map_err(Exit::error)?,
             Some(exit) = failure.recv() => return Err(exit),
         };
-        let line = match line {
-            // Windows saves text files with a byte order mark.
-            Ok(Some(line)) => line.trim_start_matches('\u{feff}').to_owned(),
-            Ok(None) => return Err(line_error("EOF")),
-            Err(error) => return Err(line_error(&error.to_string())),
-        };
-        let words = argify(&line)?;
+        let line = line.map_err(|error| line_error(&error.to_string()))?;
+        let Some(line) = line.lines().next() else { return Err(line_error("EOF")) };
+
+        let words = argify(line)?;
         match words.first().and_then(|word| word.to_str()) {
             None => print_error_line(&format!("Invalid command: {line} (watch and progress supported)")),
             Some("watch") if words.len() < 2 && environment.key.is_empty() => {

@@ -7,7 +7,7 @@ use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_api::go::system::error_text;
-use holdfast_api::tls::files::private_key;
+use holdfast_api::tls::files::{pem_text, private_key};
 use holdfast_api::tls::rustls::pki_types::PrivateKeyDer;
 use holdfast_net::tokens::SignedTokens;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
@@ -235,7 +235,7 @@ fn key_pair<Signing, Verifying>(
         let method = options.sign_method.clone();
         move |why| JwtError::Key { path, method, why }
     };
-    let public = read(&options.public_key)?.map(|pem| read_public(&pem)).transpose();
+    let public = read(&options.public_key)?.map(|pem| read_public(pem_text(&pem).as_bytes())).transpose();
     let public = public.map_err(key_error(&options.public_key))?;
     if read(&options.private_key)?.is_none() {
         let missing = || JwtError::MissingKey(options.sign_method.clone(), "a key in priv-key or pub-key");

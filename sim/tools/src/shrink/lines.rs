@@ -70,7 +70,7 @@ pub fn shrink_lines(scenario: &Scenario, plan: &Plan) -> Option<(Scenario, u64)>
     let is_seed = |line: &String| line.split('=').next().is_some_and(|key| key.trim() == "seed");
     let kept: String =
         lines.into_iter().flatten().filter(|line| !is_seed(line)).map(|line| line + "\n").collect();
-    let text = format!("seed = {:#x}\n{}", plan.seed, kept.trim_start_matches('\u{feff}'));
+    let text = format!("seed = {:#x}\n{kept}", plan.seed);
     Some((Scenario::parse(&scenario.path, text).ok()?, tried))
 }
 

@@ -10,6 +10,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_api::go::system::error_text;
+use holdfast_api::text_file::LineDecoder;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
@@ -162,28 +163,34 @@ pub fn read(path: &Path) -> Result<(Header, Vec<SavedChange>), FileError> {
     let mut header = None;
     let mut changes: Vec<SavedChange> = Vec::new();
 
-    let mut bytes = Vec::new();
+    let mut decoder = LineDecoder::default();
     let mut number = 0;
     loop {
         number += 1;
-        bytes.clear();
-        file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)?;
+        let line = match decoder.read_line(file.by_ref().take(LINE_BYTES_MAX)) {
+            Ok(line) => line,
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error.into()),
+            Err(_) if number == 1 => return Err(FileError::NoHeader),
+            Err(_) if file.fill_buf()?.is_empty() => return Err(FileError::Cut),
+            Err(_) => return Err(FileError::Line(number)),
+        };
         let follows =
             |change: &SavedChange| changes.last().map_or(&[][..], |last| &last.key.0) < &change.key.0[..];
 
-        match (number, serde_json::from_slice(&bytes)) {
+        match (number, serde_json::from_str(&line)) {
             (1, Ok(Line::HoldfastSplit { format: FORMAT })) => {}
             (1, Ok(Line::HoldfastSplit { format })) => return Err(FileError::LaterFormat(format)),
             (1, _) => return Err(FileError::NoHeader),
             (2, Ok(Line::Sides(sides))) => header = Some(sides),
             (3.., Ok(Line::Change(change))) if follows(&change) => changes.push(change),
             (3.., Ok(Line::Sha256(sum))) => {
-                let is_intact = sum == hex(&hash) && file.fill_buf()?.is_empty();
+                let is_intact =
+                    sum == hex(&hash) && decoder.read_line(file.take(1)).is_ok_and(|rest| rest.is_empty());
                 return Ok((header.filter(|_| is_intact).ok_or(FileError::Checksum)?, changes));
             }
-            _ if !bytes.ends_with(b"\n") => return Err(FileError::Cut),
+            _ if !line.ends_with('\n') => return Err(FileError::Cut),
             _ => return Err(FileError::Line(number)),
         }
-        hash.update(&bytes);
+        hash.update(line.as_bytes());
     }
 }
