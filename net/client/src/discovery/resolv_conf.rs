@@ -6,12 +6,13 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use encoding_rs::UTF_8;
 use holdfast_api::go::system::error_text;
 
 const SYSTEM_FILE: &str = "/etc/resolv.conf";
 /// Further name servers are ignored, as by the system.
 const SERVERS_MAX: usize = 3;
-const NDOTS_MAX: usize = 15;
+const NDOTS_MAX: u32 = 15;
 
 /// The settings that matter for a query; unknown lines and options are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +47,8 @@ impl ResolvConf {
         let named = std::env::var("HOLDFAST_RESOLV_CONF").ok();
         let path = named.as_deref().unwrap_or(SYSTEM_FILE);
         let mut text = match std::fs::read(path) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            // Invalid bytes, such as those of a comment in Latin-1, spoil only their own word.
+            Ok(bytes) => UTF_8.decode(&bytes).0.into_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => String::new(),
             Err(source) => return Err(ReadError { path: path.to_owned(), source }),
         };
@@ -61,47 +63,27 @@ impl ResolvConf {
 
     /// `host_name`: the name of this machine. Its domain is searched unless `text` contains another one.
     fn parse(text: &str, host_name: &str) -> ResolvConf {
-        let mut conf = ResolvConf {
-            servers: Vec::new(),
-            search: Vec::new(),
-            ndots: 1,
-            timeout: Duration::from_secs(5),
-            attempts: 2,
-            rotates: false,
-            is_tcp_only: false,
-        };
-        for line in text.lines().filter(|line| !line.starts_with(['#', ';'])) {
-            let mut words = line.split_whitespace();
-            match words.next() {
-                Some("nameserver") => conf.servers.extend(words.next().and_then(server)),
-                // If there are several such lines, the last one counts.
-                Some("domain") => conf.search = words.next().map(str::to_owned).into_iter().collect(),
-                Some("search") => conf.search = words.map(str::to_owned).collect(),
-                Some("options") => words.for_each(|option| conf.set(option)),
-                _ => {}
-            }
-        }
-        conf.servers.truncate(SERVERS_MAX);
-        if conf.servers.is_empty() {
-            conf.servers = ["127.0.0.1", "::1"].map(|host| (host.to_owned(), "53".to_owned())).into();
-        }
-        if conf.search.is_empty() {
-            conf.search.extend(host_name.split_once('.').map(|(_, domain)| domain.to_owned()));
-        }
-        conf.search.retain(|domain| !domain.trim_end_matches('.').is_empty());
-        conf
-    }
+        let (config, _skipped) = resolv_conf::Config::parse_with_errors(text.as_bytes());
 
-    fn set(&mut self, option: &str) {
-        let (name, value) = option.split_once(':').unwrap_or((option, ""));
-        let number = || value.parse::<u16>().unwrap_or(0);
-        match name {
-            "ndots" => self.ndots = usize::from(number()).min(NDOTS_MAX),
-            "timeout" => self.timeout = Duration::from_secs(number().max(1).into()),
-            "attempts" => self.attempts = usize::from(number().max(1)),
-            "rotate" => self.rotates = true,
-            "use-vc" | "usevc" | "tcp" => self.is_tcp_only = true,
-            _ => {}
+        let mut servers: Vec<_> = text.lines().filter_map(server).take(SERVERS_MAX).collect();
+        if servers.is_empty() {
+            servers = ["127.0.0.1", "::1"].map(|host| (host.to_owned(), "53".to_owned())).into();
+        }
+
+        let mut search: Vec<String> = config.get_last_search_or_domain().cloned().collect();
+        if search.is_empty() {
+            search.extend(host_name.split_once('.').map(|(_, domain)| domain.to_owned()));
+        }
+        search.retain(|domain| !domain.trim_end_matches('.').is_empty());
+
+        ResolvConf {
+            servers,
+            search,
+            ndots: config.ndots.min(NDOTS_MAX) as usize,
+            timeout: Duration::from_secs(config.timeout.max(1).into()),
+            attempts: config.attempts.clamp(1, u16::MAX.into()) as usize,
+            rotates: config.rotate,
+            is_tcp_only: config.use_vc,
         }
     }
 
@@ -118,9 +100,11 @@ impl ResolvConf {
     }
 }
 
-/// Parses an IP address. It may have a port, as in `127.0.0.1:5353` or `[::1]:5353`, which resolv.conf(5) does not
-/// allow.
-fn server(word: &str) -> Option<(String, String)> {
+/// The address in a line `nameserver`. It may have a port, as in `127.0.0.1:5353` or `[::1]:5353`, which resolv.conf(5)
+/// does not allow, and for which the library would skip the line.
+fn server(line: &str) -> Option<(String, String)> {
+    let ["nameserver", word, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+
     if let Ok(address) = word.parse::<SocketAddr>() {
         return Some((address.ip().to_string(), address.port().to_string()));
     }
@@ -138,7 +122,7 @@ mod tests {
         let text = "# a comment\n; another\nnameserver\nnameserver nowhere\n\tnameserver 10.0.0.1 # the first\n\
                     nameserver fe80::1%eth0\r\nnameserver 127.0.0.1:5353\nnameserver 10.0.0.4\nsortlist x\n\
                     search a.test\nsearch b.test c.test.\noptions ndots:99 timeout:0 attempts:x rotate edns0\n\
-                    options use-vc trust-ad whatever:3\n";
+                    options whatever:3 use-vc trust-ad\n";
         let server = |host: &str, port: &str| (host.to_owned(), port.to_owned());
         let wanted = ResolvConf {
             servers: vec![
@@ -149,7 +133,7 @@ mod tests {
             search: vec!["b.test".to_owned(), "c.test.".to_owned()],
             ndots: 15,
             timeout: Duration::from_secs(1),
-            attempts: 1,
+            attempts: 2,
             rotates: true,
             is_tcp_only: true,
         };
