@@ -190,7 +190,7 @@ where
     ) -> Result<(), http::Response<Body>> {
         let Some(over_tls) = request.extensions().get::<OverTls>() else {
             let checked = self.settings.access.check_host(request);
-            return checked.map_err(|text| plain_error(StatusCode::MISDIRECTED_REQUEST, &text));
+            return checked.map_err(|error| plain_error(StatusCode::MISDIRECTED_REQUEST, &error.to_string()));
         };
         let has_user = over_tls.user.as_ref().is_some_and(|name| !name.is_empty());
         if has_user && matches!(target, Target::Call(_)) && self.is_auth_enabled().await {

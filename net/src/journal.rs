@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
+use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::{Event, Gap, TimelineRequest, TimelineResponse};
+use holdfast_core::past::Unknown;
 use tokio::sync::{mpsc, oneshot};
 
 /// The revision of the member's state at a point in time.
@@ -13,12 +15,43 @@ pub struct Moment {
     pub revision: i64,
 }
 
+/// Why the revision at a time is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum UnknownMoment {
+    #[error("the clock of this member shows {}, that of the client {}", time_text(*own_ms), time_text(*client_ms))]
+    ClocksDiffer { own_ms: i64, client_ms: i64 },
+    #[error("{}", text_of_unknown(*unix_ms, *why))]
+    NotRecorded { unix_ms: i64, why: Unknown },
+}
+
+fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
+    let time = time_text(unix_ms);
+    match why {
+        Unknown::Future => format!("{time} is in the future of this member's clock"),
+        Unknown::Empty => "the journal of this member is empty".to_owned(),
+        Unknown::BeforeFirst { first_ms } => {
+            let first = time_text(first_ms);
+            format!("the journal of this member does not go back to {time}: it begins at {first}")
+        }
+        Unknown::Between { from_ms, until_ms } => format!(
+            "this member has not recorded its revision from {} to {}, or has lost its record of that time; \
+             send the request to another member",
+            time_text(from_ms),
+            time_text(until_ms)
+        ),
+        Unknown::WrongClock => {
+            format!(
+                "the clock of this member was set around {time}, or was wrong then; send the request to another member"
+            )
+        }
+    }
+}
+
 /// A query to the journal. Its response is sent once, unless the journal has ended.
 #[derive(Debug)]
 pub enum JournalRequest {
-    /// Requests the last moment at or before `unix_ms`. `asked_ms`: the time on the caller's clock; 0: unknown. Errors:
-    /// why there is no such moment.
-    MomentAt { unix_ms: i64, asked_ms: i64, reply: oneshot::Sender<Result<Moment, String>> },
+    /// Requests the last moment at or before `unix_ms`. `asked_ms`: the time on the caller's clock; 0: unknown.
+    MomentAt { unix_ms: i64, asked_ms: i64, reply: oneshot::Sender<Result<Moment, UnknownMoment>> },
     /// Requests the events since a point in time, and which of them are missing.
     Events { since_unix_ms: i64, reply: oneshot::Sender<(Vec<Event>, Vec<Gap>)> },
     /// Requests the timeline. The response lacks its header and its clock readings.

@@ -8,6 +8,15 @@ pub trait SignedTokens: fmt::Debug + Send + Sync {
     /// token has expired.
     fn read(&self, token: &[u8]) -> Option<(String, u64)>;
 
-    /// Creates a token. Errors: why that is impossible, with etcd's text.
-    fn sign(&self, user: &str, auth_revision: u64) -> Result<String, String>;
+    fn sign(&self, user: &str, auth_revision: u64) -> Result<String, SignError>;
+}
+
+/// Why no token can be created.
+#[derive(Debug, thiserror::Error)]
+pub enum SignError {
+    /// The text is that of etcd.
+    #[error("auth: token signing attempted with verify-only key")]
+    VerifyOnly,
+    #[error(transparent)]
+    Key(Box<dyn std::error::Error + Send + Sync>),
 }

@@ -368,13 +368,12 @@ impl Action {
     }
 
     /// Calls a function for all groups of members in the action, which it can change. Errors: that of the function.
-    pub fn visit_members(&mut self, visit: &mut Visit<'_>) -> Result<(), String> {
+    pub fn visit_members(&mut self, visit: &mut Visit<'_>) -> Read<()> {
         let f = &mut Fields::visitor(visit);
-        let visited = match self {
+        match self {
             Action::Call { to, call } => call.fields(to, f).map(drop),
             _ => self.fields(f),
-        };
-        visited.map_err(|error| error.what)
+        }
     }
 
     /// How long a fault lasts that ends without another step.

@@ -36,8 +36,8 @@ pub use action::{
 pub use filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
 pub use holder::{CLOCK_RATE_MAX, Holder, HolderFault};
 pub use link_fault::{HolderLink, LinkFault};
-pub use member_names::{MemberNames, NameList};
-pub use members::{Cluster, MemberGroup, MemberRef, links, member_number};
+pub use member_names::{InvalidNames, MemberNames, NameList};
+pub use members::{Cluster, MemberGroup, MemberRef, UnresolvedMember, links, member_number};
 pub use occurrence::{Occurrence, OccurrenceCounter};
 pub use outcome::{RequestOutcome, is_unknown};
 pub use ready::{READY_SCENARIOS, ReadyScenario};
@@ -47,4 +47,4 @@ pub use spelling::did_you_mean;
 pub use step::{
     Condition, Expect, ExpectedResponse, REQUEST_TIMEOUT_NS, ScenarioStep, StepRequest, StepUser, When,
 };
-pub use text::parse_step;
+pub use text::{StepTextError, parse_step};

@@ -16,20 +16,30 @@ pub struct MemberNames {
     given: Vec<String>,
 }
 
+/// Why a list cannot be the names of the members.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidNames {
+    #[error("there may be at most {NAMES_MAX} names")]
+    TooMany,
+    #[error("the name of a member must have 1 to {NAME_BYTES_MAX} bytes")]
+    Length,
+    #[error("two members have the name `{}`", .0.escape_debug())]
+    Repeated(String),
+}
+
 impl MemberNames {
-    /// Errors: a name is empty, too long or there twice, or there are too many.
-    pub fn new(given: Vec<String>) -> Result<MemberNames, String> {
+    pub fn new(given: Vec<String>) -> Result<MemberNames, InvalidNames> {
         if given.len() > NAMES_MAX {
-            return Err(format!("there may be at most {NAMES_MAX} names"));
+            return Err(InvalidNames::TooMany);
         }
 
         let mut seen = BTreeSet::new();
         for name in &given {
             if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
-                return Err(format!("the name of a member must have 1 to {NAME_BYTES_MAX} bytes"));
+                return Err(InvalidNames::Length);
             }
             if !seen.insert(name) {
-                return Err(format!("two members have the name `{}`", name.escape_debug()));
+                return Err(InvalidNames::Repeated(name.clone()));
             }
         }
         Ok(MemberNames { given })
@@ -65,7 +75,8 @@ pub struct NameList;
 impl Format<MemberNames> for NameList {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<MemberNames> {
         let place = item.error_at("");
-        MemberNames::new(List(TEXT).read(item, known)?).map_err(|what| FileError { what, ..place })
+        MemberNames::new(List(TEXT).read(item, known)?)
+            .map_err(|error| FileError { what: error.to_string(), ..place })
     }
 
     fn write(&self, names: &mut MemberNames) -> Read<String> {

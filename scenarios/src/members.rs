@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::action::Action;
 use crate::step::Condition;
+use crate::table::FileError;
 
 /// One member, by its number or by its role when the step is performed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,19 +109,33 @@ pub trait Cluster {
     }
 }
 
+/// Why the members of an action are not known at this moment.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnresolvedMember {
+    #[error("there is no leader")]
+    Leader,
+    #[error("there was no earlier leader")]
+    OldLeader,
+    #[error("there is no follower")]
+    Follower,
+    #[error("`{0}` is not a member")]
+    Named(String),
+    #[error(transparent)]
+    Invalid(#[from] FileError),
+}
+
 /// The member that a reference stands for at this moment.
-fn member(cluster: &dyn Cluster, member: &MemberRef) -> Result<usize, String> {
-    let (found, missing) = match member {
-        MemberRef::Number(m) => return Ok(*m),
-        MemberRef::Leader => (cluster.leader(), "there is no leader"),
-        MemberRef::OldLeader => (cluster.old_leader(), "there was no earlier leader"),
-        MemberRef::Follower => (cluster.follower(), "there is no follower"),
+fn member(cluster: &dyn Cluster, member: &MemberRef) -> Result<usize, UnresolvedMember> {
+    match member {
+        MemberRef::Number(m) => Ok(*m),
+        MemberRef::Leader => cluster.leader().ok_or(UnresolvedMember::Leader),
+        MemberRef::OldLeader => cluster.old_leader().ok_or(UnresolvedMember::OldLeader),
+        MemberRef::Follower => cluster.follower().ok_or(UnresolvedMember::Follower),
         MemberRef::Named(name) => {
             let numbered = member_number(name).filter(|m| *m < cluster.member_count());
-            return cluster.named(name).or(numbered).ok_or_else(|| format!("`{name}` is not a member"));
+            cluster.named(name).or(numbered).ok_or_else(|| UnresolvedMember::Named(name.clone()))
         }
-    };
-    found.ok_or_else(|| missing.to_owned())
+    }
 }
 
 /// The members of a group at this moment, sorted. `others` are those of the other groups of the step.
@@ -128,7 +143,7 @@ fn group(
     cluster: &dyn Cluster,
     group: &MemberGroup,
     others: &BTreeSet<usize>,
-) -> Result<BTreeSet<usize>, String> {
+) -> Result<BTreeSet<usize>, UnresolvedMember> {
     let all = 0..cluster.member_count();
     match group {
         MemberGroup::Of(members) => members.iter().map(|one| member(cluster, one)).collect(),
@@ -139,21 +154,29 @@ fn group(
 
 impl Action {
     /// The action with numbers instead of the roles and names of members, and with links instead of the two sides of a
-    /// partition among members. A holder keeps its name. Errors: a role or name to which no member corresponds at
-    /// this moment.
-    pub fn resolved(&self, cluster: &dyn Cluster) -> Result<Action, String> {
+    /// partition among members. A holder keeps its name.
+    pub fn resolved(&self, cluster: &dyn Cluster) -> Result<Action, UnresolvedMember> {
         let mut action = self.clone();
         let mut others = BTreeSet::new();
         for finds_rest in [false, true] {
-            action.visit_members(&mut |members| {
+            let mut unresolved = None;
+            let visited = action.visit_members(&mut |members| {
                 let is_holder = members.only_name().is_some_and(|name| cluster.is_holder(name));
                 if (*members == MemberGroup::Rest) == finds_rest && !is_holder {
-                    let found = group(cluster, members, &others)?;
-                    *members = MemberGroup::of(found.iter().copied());
-                    others.extend(found);
+                    match group(cluster, members, &others) {
+                        Ok(found) => {
+                            *members = MemberGroup::of(found.iter().copied());
+                            others.extend(found);
+                        }
+                        Err(error) => unresolved = unresolved.take().or(Some(error)),
+                    }
                 }
                 Ok(())
-            })?;
+            });
+            if let Some(error) = unresolved {
+                return Err(error);
+            }
+            visited?;
         }
         Ok(match action {
             action if action.holder_link().is_some() => action,
@@ -242,7 +265,7 @@ mod tests {
         );
         assert_eq!(cut(MemberGroup::Rest, leader(), false), Ok(Action::CutLinks(vec![(0, 1), (2, 1)])));
         let old_leader = MemberGroup::Of(vec![MemberRef::OldLeader]);
-        assert_eq!(cut(old_leader, MemberGroup::Rest, true), Err("there was no earlier leader".to_owned()));
+        assert_eq!(cut(old_leader, MemberGroup::Rest, true), Err(UnresolvedMember::OldLeader));
         let named = Action::Member(MemberRef::Named("n3".to_owned()));
         assert_eq!(named.resolved(&Three), Ok(Action::Member(MemberRef::Number(2))));
         let anonymous =

@@ -99,12 +99,11 @@ fn scramble(mut x: u64) -> u64 {
 }
 
 /// Parses a seed of the command line: decimal, or hexadecimal with 0x.
-pub fn parse_seed(text: &str) -> Result<u64, String> {
-    let parsed = match text.strip_prefix("0x") {
+pub fn parse_seed(text: &str) -> Result<u64, std::num::ParseIntError> {
+    match text.strip_prefix("0x") {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),
-    };
-    parsed.map_err(|error| error.to_string())
+    }
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ impl Known {
         for item in items {
             let at = item.at;
             if let Ok(text) = item.text() {
-                let fields = translate(&text).map_err(|what| FileError::new(at, what))?;
+                let fields = translate(&text).map_err(|error| FileError::new(at, error.to_string()))?;
                 let table = Table::parse(&fields, item.rng().next());
                 let added = table.and_then(|table| self.add_steps(table, line_of(at), &mut steps));
                 added.map_err(|error| FileError { at, ..error })?;
@@ -146,7 +146,7 @@ impl Known {
             }
             step.action = self.read_short_form(item)?;
         }
-        self.check_holders(&step).map_err(|what| FileError::new(at, what))?;
+        self.check_holders(&step, at)?;
         if let Action::Call { call, .. } = &mut step.action {
             call.waits |= waits;
             self.add_member(&mut call.request).map_err(|what| FileError::new(at, what))?;
@@ -167,26 +167,28 @@ impl Known {
     }
 
     /// Records the name of a new holder, and refuses what cannot be done to one.
-    fn check_holders(&mut self, step: &ScenarioStep) -> Result<(), String> {
+    fn check_holders(&mut self, step: &ScenarioStep, at: usize) -> Read<()> {
+        let refuse = |what: String| Err(FileError::new(at, what));
+
         if let Action::Holder(Holder { name, .. }) = &step.action {
             let is_reserved =
                 ["", "leader", "old_leader", "follower", "all", "rest"].contains(&name.as_str());
             let is_of_member = self.given_member(name).or(member_number(name)).is_some();
             if is_reserved || is_of_member || !self.names.insert(name.clone()) {
-                return Err(format!("a holder needs a name of its own, and `{name}` is taken"));
+                return refuse(format!("a holder needs a name of its own, and `{name}` is taken"));
             }
             self.holders.insert(name.clone());
         }
         if let Some(name) = step.name.as_ref().filter(|name| self.holders.contains(*name)) {
-            return Err(format!("`{name}` is the name of a holder"));
+            return refuse(format!("`{name}` is the name of a holder"));
         }
         if let Some(name) = step.name.as_ref().filter(|name| self.given_member(name).is_some()) {
-            return Err(format!("`{name}` is the name of a member"));
+            return refuse(format!("`{name}` is the name of a member"));
         }
         if let Action::Unlock(name) = &step.action
             && !self.holders.contains(name)
         {
-            return Err(format!("`{name}` is not a holder"));
+            return refuse(format!("`{name}` is not a holder"));
         }
         if self.holders.is_empty() || step.action.as_holder_fault().is_some() {
             return Ok(());
@@ -196,7 +198,7 @@ impl Known {
         let members =
             link.map_or_else(|| step.action.members(), |link| Action::Start(link.members.clone()).members());
         members.iter().try_for_each(|member| match member {
-            MemberRef::Named(name) if self.holders.contains(name) => Err(format!(
+            MemberRef::Named(name) if self.holders.contains(name) => refuse(format!(
                 "`{name}` is a holder, so it can only stand alone in pause, suspend, clock, isolate, kill, restart, \
                  start or unlock, or on one side of cut, loss or delay"
             )),

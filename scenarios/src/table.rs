@@ -14,7 +14,8 @@ use crate::rng::Rng;
 use crate::spelling::{did_you_mean, nearest};
 
 /// An error in a file, with its byte offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what}")]
 pub struct FileError {
     pub at: usize,
     pub what: String,

@@ -7,7 +7,7 @@ use crate::format::quoted;
 use crate::script::Known;
 use crate::spelling::nearest;
 use crate::step::ScenarioStep;
-use crate::table::{Table, WORD_KEY};
+use crate::table::{FileError, Table, WORD_KEY};
 
 /// Short ways to write frequent faults. `*` stands for all following words, and `?` for the last one.
 const PHRASES: [(&str, &str); 15] = [
@@ -40,21 +40,35 @@ const STEP_KEYS: [&str; 6] = ["as", "by", "expect", "timeout", "waits", "within"
 /// Fields whose values are texts, even if they look like numbers or lists.
 const TEXT_KEYS: [&str; 5] = ["key", "value", "expect.value", "lock", "election"];
 
-/// Reads a step from a short text. `known` has the names of the members. Errors: what is wrong, and with which word.
+/// Why a text is no step.
+#[derive(Debug, thiserror::Error)]
+pub enum StepTextError {
+    #[error("unknown action `{text}`; there are {}", actions.join(", "))]
+    UnknownAction { text: String, actions: Vec<String> },
+    #[error("unknown action `{text}`; did you mean `{meant}`?")]
+    Misspelt { text: String, meant: String },
+    #[error("`{0}` needs more words, such as a member")]
+    Incomplete(String),
+    #[error("`revoke lease` needs an id in hexadecimal, as a story prints it")]
+    LeaseId,
+    #[error(transparent)]
+    Field(#[from] FileError),
+}
+
+/// Reads a step from a short text. `known` has the names of the members.
 ///
 /// ```
 /// # use holdfast_scenarios::{Known, parse_step};
 /// let known = Known::named(["n1", "n2", "n3"]);
 /// assert!(parse_step("pause n1 5s", &known).is_ok());
 /// ```
-pub fn parse_step(text: &str, known: &Known) -> Result<ScenarioStep, String> {
+pub fn parse_step(text: &str, known: &Known) -> Result<ScenarioStep, StepTextError> {
     let fields = translate(text)?;
-    let step = Table::parse(&fields, 0).and_then(|table| known.clone().read_step(table, 0));
-    step.map_err(|error| error.what)
+    Ok(known.clone().read_step(Table::parse(&fields, 0)?, 0)?)
 }
 
 /// The fields of the step as lines of TOML.
-pub(crate) fn translate(text: &str) -> Result<String, String> {
+pub(crate) fn translate(text: &str) -> Result<String, StepTextError> {
     let mut words: Vec<&str> = text.split_whitespace().collect();
     let mut lines = Vec::new();
     while let [key, value, rest @ ..] = &words[..]
@@ -75,7 +89,7 @@ pub(crate) fn translate(text: &str) -> Result<String, String> {
     if let ["revoke", "lease", id @ ..] = &words[..]
         && !matches!(id, [id] if u64::from_str_radix(id, 16).is_ok())
     {
-        return Err("`revoke lease` needs an id in hexadecimal, as a story prints it".to_owned());
+        return Err(StepTextError::LeaseId);
     }
 
     let expanded = expand(&words.join(" "));
@@ -144,7 +158,7 @@ fn split_action<'a>(words: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str]
     })
 }
 
-fn unknown_action(words: &[&str]) -> String {
+fn unknown_action(words: &[&str]) -> StepTextError {
     let phrases = PHRASES.iter().map(|(phrase, _)| phrase.trim_end_matches([' ', '*', '?']).to_owned());
     let mut actions: Vec<String> = Vec::new();
     for action in phrases.chain(ScenarioStep::actions().map(|key| key.replace('_', " "))) {
@@ -155,14 +169,14 @@ fn unknown_action(words: &[&str]) -> String {
 
     let text = words.join(" ");
     if actions.contains(&text) {
-        return format!("`{text}` needs more words, such as a member");
+        return StepTextError::Incomplete(text);
     }
     let meant = (1..=words.len().min(ACTION_WORDS_MAX)).rev().find_map(|length| {
         nearest(&words[..length].join(" "), actions.iter().map(String::as_str).chain(TIMES))
     });
     match meant {
-        Some(action) => format!("unknown action `{text}`; did you mean `{action}`?"),
-        None => format!("unknown action `{text}`; there are {}", actions.join(", ")),
+        Some(meant) => StepTextError::Misspelt { text, meant: meant.to_owned() },
+        None => StepTextError::UnknownAction { text, actions },
     }
 }
 
@@ -207,7 +221,7 @@ mod tests {
     use crate::step::When;
 
     fn parse(text: &str) -> Result<ScenarioStep, String> {
-        parse_step(text, &Known::named(["n1", "n2", "n3"]))
+        parse_step(text, &Known::named(["n1", "n2", "n3"])).map_err(|error| error.to_string())
     }
 
     fn named(names: &[&str]) -> MemberGroup {

@@ -30,7 +30,7 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 pub async fn dial(address: &str, time_limit: Duration) -> io::Result<TcpStream> {
     let found = match split_host_port(address) {
         Ok((host, port)) => look_up(host, port).await,
-        Err(why) => Err(io::Error::new(io::ErrorKind::InvalidInput, why)),
+        Err(error) => Err(error),
     };
     let found = found.map_err(|error| io::Error::new(error.kind(), format!("dial tcp: {error}")))?;
     connect(&found, None, time_limit).await
@@ -39,8 +39,9 @@ pub async fn dial(address: &str, time_limit: Duration) -> io::Result<TcpStream> 
 /// Splits `HOST:PORT`; an IPv6 address is in brackets, which the returned host does not have.
 ///
 /// Errors: the text of Go's `net.SplitHostPort`.
-pub fn split_host_port(address: &str) -> Result<(&str, &str), String> {
-    let invalid = |why: &str| Err(format!("address {address}: {why}"));
+fn split_host_port(address: &str) -> io::Result<(&str, &str)> {
+    let invalid =
+        |why: &str| Err(io::Error::new(io::ErrorKind::InvalidInput, format!("address {address}: {why}")));
     let (host, port) = match address.strip_prefix('[') {
         Some(rest) => match rest.split_once(']') {
             Some((host, port)) => (host, port.strip_prefix(':')),

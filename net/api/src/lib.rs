@@ -33,5 +33,5 @@ pub mod wire;
 pub mod tls {
     mod settings;
 
-    pub use settings::{Settings, Version};
+    pub use settings::{Settings, SettingsConflict, Version};
 }

@@ -9,7 +9,7 @@ use holdfast_api::tls::rustls::ClientConfig;
 use holdfast_api::tls::rustls::pki_types::ServerName;
 use holdfast_api::tls::rustls::sign::SingleCertAndKey;
 use holdfast_api::tls::verify::{Allowed, Servers, Unchecked};
-use holdfast_api::tls::{default_provider, files};
+use holdfast_api::tls::{SettingsConflict, TlsSetupError, default_provider, files};
 
 /// The values of the flags.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ impl Config {
     /// Creates the settings. `None`: no TLS, unless an endpoint requires it.
     ///
     /// Errors: the name of a file that cannot be read or used; a certificate without its key, or the reverse.
-    pub fn new(flags: &Flags) -> Result<Option<Config>, String> {
+    pub fn new(flags: &Flags) -> Result<Option<Config>, TlsSetupError> {
         let named = [&flags.cert, &flags.key, &flags.cacert, &flags.server_name];
         let wanted = named.iter().any(|text| !text.is_empty());
         if !wanted && flags.insecure_transport && !flags.insecure_skip_verify {
@@ -83,13 +83,12 @@ impl Config {
     }
 }
 
-fn identity(flags: &Flags) -> Result<Option<Arc<SingleCertAndKey>>, String> {
+fn identity(flags: &Flags) -> Result<Option<Arc<SingleCertAndKey>>, TlsSetupError> {
     match (flags.cert.as_str(), flags.key.as_str()) {
         ("", "") => Ok(None),
-        ("", _) | (_, "") => Err(format!(
-            "KeyFile and CertFile must both be present[key: {}, cert: {}]",
-            flags.key, flags.cert
-        )),
+        ("", _) | (_, "") => {
+            Err(SettingsConflict::NoPair { key: flags.key.clone(), cert: flags.cert.clone() }.into())
+        }
         (cert, key) => files::identity(cert, key).map(Some),
     }
 }
@@ -106,11 +105,11 @@ mod tests {
         assert!(Config::new(&secure).expect("system roots").is_some());
         let missing = Flags { cacert: "/nonexistent".into(), ..plain.clone() };
         assert_eq!(
-            Config::new(&missing).err(),
+            Config::new(&missing).err().map(|error| error.to_string()),
             Some("open /nonexistent: no such file or directory".to_owned())
         );
         let half = Flags { cert: "c".into(), ..plain };
         let text = "KeyFile and CertFile must both be present[key: , cert: c]";
-        assert_eq!(Config::new(&half).err(), Some(text.to_owned()));
+        assert_eq!(Config::new(&half).err().map(|error| error.to_string()), Some(text.to_owned()));
     }
 }

@@ -17,11 +17,18 @@ pub struct Access {
     pub hosts: BTreeSet<String>,
 }
 
+/// A host name that is not in `--host-whitelist`.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "holdfast refuses plain HTTP for the host name {0:?}: another site may have pointed it to this server \
+     (DNS rebinding, CVE-2018-5702).\nUse TLS, or add the name to --host-whitelist."
+)]
+pub struct UnknownHost(String);
+
 impl Access {
     /// Refuses a request for an unknown host name. A page of another site may have sent it (DNS rebinding,
     /// CVE-2018-5702).
-    /// Errors: the text for the client.
-    pub fn check_host<B>(&self, request: &http::Request<B>) -> Result<(), String> {
+    pub fn check_host<B>(&self, request: &http::Request<B>) -> Result<(), UnknownHost> {
         let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
         let authority = request.uri().authority().map(|authority| authority.as_str());
         // A host in the request line takes precedence over the header (RFC 9112, section 3.2.2).
@@ -30,7 +37,7 @@ impl Access {
             return Ok(());
         }
         tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
-        Err(unknown_host(host))
+        Err(UnknownHost(host.to_owned()))
     }
 
     /// The headers that allow a page in a browser to read the response. `None`: the origin of the page is not allowed.
@@ -75,13 +82,6 @@ fn host_name(host: &str) -> &str {
     }
 }
 
-fn unknown_host(host: &str) -> String {
-    format!(
-        "holdfast refuses plain HTTP for the host name {host:?}: another site may have pointed it to this server \
-         (DNS rebinding, CVE-2018-5702).\nUse TLS, or add the name to --host-whitelist."
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,7 +101,8 @@ mod tests {
         }
         let text = access_to_known_hosts
             .check_host(&request("evil.example:2379"))
-            .expect_err("the host is not in the list");
+            .expect_err("the host is not in the list")
+            .to_string();
         assert!(text.contains("\"evil.example\"") && text.contains("--host-whitelist"), "{text}");
         for unrestricted in [access(&[], &["*"]), access(&[], &[])] {
             unrestricted.check_host(&request("evil.example")).expect("all hosts are allowed");

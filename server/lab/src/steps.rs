@@ -214,7 +214,7 @@ impl Lab {
                     None => return Ok(resolved),
                     Some(number) => format!("there is no member {number}"),
                 },
-                Err(why) => why,
+                Err(why) => why.to_string(),
             };
             if view.leader.is_some() || Instant::now() >= deadline {
                 return Err(unknown_member(why, members));

@@ -109,7 +109,7 @@ pub fn parse(text: &str) -> Result<Action, WordsError> {
         ["load", name] => Action::Load((*name).to_owned()),
         _ => match parse_step(text, &known(MEMBERS_MAX, &words)) {
             Ok(step) => Action::Step(Box::new(step)),
-            Err(why) => return Err(refuse(&words, why)),
+            Err(why) => return Err(refuse(&words, why.to_string())),
         },
     })
 }

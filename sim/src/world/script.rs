@@ -183,7 +183,7 @@ impl Stage for World {
                 (step.action.clone(), is_isolation.then_some(Named::Impairment(number)))
             }
             None => {
-                let action = step.action.resolved(self)?;
+                let action = step.action.resolved(self).map_err(|error| error.to_string())?;
                 self.check_forked_members(&action)?;
                 (action.clone(), self.perform_resolved(number, step, action)?)
             }

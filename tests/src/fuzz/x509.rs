@@ -248,13 +248,14 @@ pub fn key_seeds() -> Vec<Vec<u8>> {
 pub fn revocations(input: &[u8]) -> String {
     static LISTED: LazyLock<Certificate> = LazyLock::new(|| read(&SIGNED[1]).expect("it is valid"));
     let der = expand(input, &mut wrap);
-    let revoked = Revoked::parse("file", &der);
+    let parse = |bytes: &[u8]| Revoked::parse("file", bytes).map_err(|error| error.to_string());
+    let revoked = parse(&der);
     if !der.is_empty() {
-        assert_eq!(Revoked::parse("file", pem("X509 CRL", &der).as_bytes()), revoked, "PEM differs from DER");
+        assert_eq!(parse(pem("X509 CRL", &der).as_bytes()), revoked, "PEM differs from DER");
     }
     let Ok(revoked) = revoked else { return "no list".to_owned() };
-    assert!(Revoked::parse("file", &der.repeat(2)).is_err(), "a second list is ignored");
-    let is_revoked = revoked.check(&LISTED).is_err();
+    assert!(parse(&der.repeat(2)).is_err(), "a second list is ignored");
+    let is_revoked = revoked.contains(&LISTED);
     let serial_number = Draft::leaf().serial_number;
     assert!(!is_revoked || der.windows(3).any(|it| it == serial_number), "another certificate is revoked");
     format!("{is_revoked} {}", der.len().ilog2())

@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 
 use super::alert::with_go_text;
 use super::certificate::{Certificate, Names};
+use super::error::TlsSetupError;
 use super::refusal::run_handshake;
 use super::reload::Reloaded;
 use super::remote_address::check_address;
@@ -67,7 +68,7 @@ struct HandshakeError {
 
 impl Acceptor {
     /// Errors: the settings contradict each other, or a file cannot be read or used.
-    pub fn new(settings: Settings, role: PortRole) -> Result<Acceptor, String> {
+    pub fn new(settings: Settings, role: PortRole) -> Result<Acceptor, TlsSetupError> {
         settings.check()?;
         let files = [&settings.cert_file, &settings.key_file, &settings.trusted_ca_file, &settings.crl_file];
         let config = Reloaded::new(&files.map(String::as_str));
@@ -76,7 +77,7 @@ impl Acceptor {
         Ok(acceptor)
     }
 
-    fn config(&self) -> Result<Arc<ServerConfig>, String> {
+    fn config(&self) -> Result<Arc<ServerConfig>, TlsSetupError> {
         self.config.current(|| config::server(&self.settings))
     }
 
@@ -135,7 +136,7 @@ impl Acceptor {
             }
         };
         let server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
-        let config = self.config().map_err(|why| HandshakeError::new(&server_name, why))?;
+        let config = self.config().map_err(|why| HandshakeError::new(&server_name, why.to_string()))?;
         let (result, refused) = run_handshake(hello.into_stream(config).into_fallible()).await;
         let stream = result.map_err(|(error, socket)| {
             let by_certificate = refused.map(|refused| HandshakeError {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::certificate::{Certificate, Time};
+use super::error::{TlsFileFault, TlsSetupError};
 use super::files;
 use super::path::{Purpose, Search};
 use super::refusal::Refusal;
@@ -15,10 +16,11 @@ pub struct Authorities(Vec<Certificate>);
 
 impl Authorities {
     /// Reads all certificates of a file. Errors: the file cannot be read, or has an invalid certificate; in one line.
-    pub fn read(path: &str) -> Result<Authorities, String> {
+    pub fn read(path: &str) -> Result<Authorities, TlsSetupError> {
         let all = files::certificates(path)?;
         let read = |(index, der)| {
-            Certificate::read(der).map_err(|error| format!("{path}: certificate {}: {error}", index + 1))
+            Certificate::read(der)
+                .map_err(|error| TlsFileFault::Authority { number: index + 1, error }.in_file(path))
         };
         distinct(&all).map(read).collect::<Result<_, _>>().map(Authorities)
     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::authorities::Authorities;
+use super::error::TlsSetupError;
 use super::files;
 use super::provider::default_provider;
 use super::revoked::Revoked;
@@ -15,10 +16,10 @@ use super::settings::{Settings, Version};
 use super::verify::{Allowed, Clients, Servers, Unchecked};
 
 /// The configuration of a server. Errors: the name of a file that cannot be read or used, and why.
-pub fn server(settings: &Settings) -> Result<Arc<ServerConfig>, String> {
+pub fn server(settings: &Settings) -> Result<Arc<ServerConfig>, TlsSetupError> {
     let builder = ServerConfig::builder_with_provider(Arc::new(provider(settings)))
         .with_protocol_versions(&versions(settings))
-        .map_err(|_| no_suite(settings))?;
+        .map_err(|_| TlsSetupError::NoCipherSuite(settings.cipher_suites.clone()))?;
     let builder = if settings.requires_client_certificates() {
         let clients = Clients::new(trusted(settings)?, allowed(settings)?);
         builder.with_client_cert_verifier(Arc::new(clients))
@@ -37,10 +38,10 @@ pub fn server(settings: &Settings) -> Result<Arc<ServerConfig>, String> {
 }
 
 /// The configuration of a client. Errors: the name of a file that cannot be read or used, and why.
-pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, String> {
+pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, TlsSetupError> {
     let builder = ClientConfig::builder_with_provider(Arc::new(provider(settings)))
         .with_protocol_versions(&versions(settings))
-        .map_err(|_| no_suite(settings))?;
+        .map_err(|_| TlsSetupError::NoCipherSuite(settings.cipher_suites.clone()))?;
     let builder = if settings.is_self_signed {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Unchecked))
     } else {
@@ -56,14 +57,14 @@ pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, String> {
     Ok(Arc::new(config))
 }
 
-fn trusted(settings: &Settings) -> Result<Authorities, String> {
+fn trusted(settings: &Settings) -> Result<Authorities, TlsSetupError> {
     match settings.trusted_ca_file.as_str() {
         "" => Ok(Authorities::of_system()),
         path => Authorities::read(path),
     }
 }
 
-fn allowed(settings: &Settings) -> Result<Allowed, String> {
+fn allowed(settings: &Settings) -> Result<Allowed, TlsSetupError> {
     Ok(Allowed {
         common_names: settings.allowed_cns.clone(),
         hostnames: settings.allowed_hostnames.clone(),
@@ -97,8 +98,4 @@ fn versions(settings: &Settings) -> Vec<&'static SupportedProtocolVersion> {
     let all = [(Version::Tls13, &TLS13), (Version::Tls12, &TLS12)];
     let requested = settings.version_min..=settings.version_max;
     all.into_iter().filter(|(version, _)| requested.contains(version)).map(|(_, version)| version).collect()
-}
-
-fn no_suite(settings: &Settings) -> String {
-    format!("none of the cipher suites can be used: {}", settings.cipher_suites.join(","))
 }

@@ -7,6 +7,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::config;
+use super::error::TlsSetupError;
 use super::refusal::with_explained_errors;
 use super::reload::Reloaded;
 use super::rustls::ClientConfig;
@@ -24,7 +25,7 @@ pub struct Connector {
 impl Connector {
     /// Reads the files in `settings` at once. The authorities of the system are read with the first connection.
     /// Errors: the settings contradict each other, or a file cannot be read or used.
-    pub fn new(settings: Settings) -> Result<Connector, String> {
+    pub fn new(settings: Settings) -> Result<Connector, TlsSetupError> {
         if settings.has_certificate() {
             settings.check()?;
         }
@@ -38,7 +39,7 @@ impl Connector {
         Ok(connector)
     }
 
-    fn config(&self) -> Result<Arc<ClientConfig>, String> {
+    fn config(&self) -> Result<Arc<ClientConfig>, TlsSetupError> {
         self.config.current(|| config::client(&self.settings))
     }
 

@@ -7,53 +7,52 @@ use std::sync::Arc;
 use encoding_rs::UTF_8;
 
 use super::certificate::Certificate;
+use super::error::{TlsFileFault, TlsSetupError};
 use super::public_key::PublicKey;
 use super::rustls::pki_types::pem::{self, PemObject};
 use super::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use super::signing_key::{self, SUPPORTED_KEYS};
-use crate::go::system::error_text;
+use super::signing_key;
 
 /// Reads a certificate with its intermediates and its key, and converts them for rustls.
-/// Errors: a file that cannot be read or used, in one line.
-pub fn identity(cert_file: &str, key_file: &str) -> Result<Arc<SingleCertAndKey>, String> {
+/// Errors: a file that cannot be read or used.
+pub fn identity(cert_file: &str, key_file: &str) -> Result<Arc<SingleCertAndKey>, TlsSetupError> {
     let chain = certificates(cert_file)?;
-    let certificate = Certificate::read(&chain[0]).map_err(|error| format!("{cert_file}: {error}"))?;
+    let certificate =
+        Certificate::read(&chain[0]).map_err(|error| TlsFileFault::Certificate(error).in_file(cert_file))?;
     let public = certificate.key();
-    let key = signing_key::load(&private_key(key_file)?).ok_or_else(|| {
-        format!("{key_file}: cannot use this key (its certificate is for {public}); {SUPPORTED_KEYS}")
-    })?;
+    let key = signing_key::load(&private_key(key_file)?)
+        .ok_or_else(|| TlsFileFault::UnsupportedKey { algorithm: public.to_string() }.in_file(key_file))?;
     // rustls compares the keys too, but cannot read certificates of version 1.
     if key.public_key().is_some_and(|der| PublicKey::read(&der).as_ref() != Ok(public)) {
-        return Err(format!("{cert_file}, {key_file}: tls: private key does not match public key"));
+        return Err(TlsSetupError::KeyMismatch {
+            cert_file: cert_file.to_owned(),
+            key_file: key_file.to_owned(),
+        });
     }
     Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }
 
-/// Reads the first key of a file, in PKCS#8, PKCS#1 or SEC1. Errors: the file has no key that can be read, in one line.
-pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
+/// Reads the first key of a file, in PKCS#8, PKCS#1 or SEC1. Errors: the file has no key that can be read.
+pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, TlsSetupError> {
     let bytes = read(path)?;
     let text = pem_text(&bytes);
-    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
-        if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-            return format!(
-                "{path}: the key is encrypted, and the server cannot request its passphrase; \
-                 `openssl pkey -in FILE -out NEW` decrypts it"
-            );
-        }
-        match error {
-            pem::Error::NoItemsFound => format!("{path}: the file has no key"),
-            other => format!("{path}: {other}"),
-        }
+    let is_encrypted =
+        text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
+
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
+        _ if is_encrypted => TlsFileFault::EncryptedKey.in_file(path),
+        pem::Error::NoItemsFound => TlsFileFault::NoKey.in_file(path),
+        other => TlsFileFault::Pem(other).in_file(path),
     })
 }
 
-/// Reads all certificates of a file. Errors: the file cannot be read or has no certificate, in one line.
-pub fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+/// Reads all certificates of a file. Errors: the file cannot be read or has no certificate.
+pub fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, TlsSetupError> {
     let bytes = read(path)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem_text(&bytes).as_bytes()).collect();
-    let all = all.map_err(|error| format!("{path}: {error}"))?;
-    if all.is_empty() { Err(format!("{path}: the file has no certificate")) } else { Ok(all) }
+    let all = all.map_err(|error| TlsFileFault::Pem(error).in_file(path))?;
+    if all.is_empty() { Err(TlsFileFault::NoCertificate.in_file(path)) } else { Ok(all) }
 }
 
 /// The certificates that all programs on this machine trust: those of one bundle, and of all files in some directories.
@@ -101,9 +100,8 @@ pub fn pem_text(bytes: &[u8]) -> Cow<'_, str> {
     UTF_8.decode(bytes).0
 }
 
-/// Reads a whole file. Errors: the text is that of Go.
-pub fn read(path: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(Path::new(path)).map_err(|error| format!("open {path}: {}", error_text(&error)))
+pub(super) fn read(path: &str) -> Result<Vec<u8>, TlsSetupError> {
+    std::fs::read(Path::new(path)).map_err(|error| TlsSetupError::Open { path: path.to_owned(), error })
 }
 
 #[cfg(test)]
@@ -166,7 +164,7 @@ mod tests {
             (pem("CERTIFICATE", &[0]) + &key, "x509: malformed certificate"),
         ] {
             std::fs::write(&path, &text).expect("a temporary directory is created");
-            let refused = identity(&path, &path).expect_err(why);
+            let refused = identity(&path, &path).expect_err(why).to_string();
             assert!(refused.contains(why) && refused.starts_with(&path), "{why}: {refused}");
         }
     }

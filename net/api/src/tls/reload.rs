@@ -4,6 +4,7 @@
 //! Loading fails while a file is being written, or while a new certificate does not match the key yet. Until it
 //! succeeds, the previous value is used.
 
+use std::fmt::Display;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Mutex, PoisonError};
 
@@ -37,7 +38,7 @@ impl<T: Clone> Reloaded<T> {
 
     /// Returns the value that `load` creates from the current files, or the previous one if that fails.
     /// Errors: loading failed, and there is no previous value.
-    pub fn current(&self, load: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    pub fn current<E: Display>(&self, load: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         // The states are read before the files, so that a change in the meantime is detected the next time.
         let states = self.states();
@@ -58,7 +59,7 @@ impl<T: Clone> Reloaded<T> {
             Err(why) => {
                 warn!(
                     files = self.files.join(","),
-                    error = why,
+                    error = why.to_string(),
                     "certificate files have changed and cannot be used; the previous ones are still used"
                 );
                 loaded.value.clone().ok_or(why)

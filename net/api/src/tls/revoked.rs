@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use super::certificate::reader::{INTEGER, Reader, SEQUENCE, constructed};
 use super::certificate::{Certificate, Time, hex};
+use super::error::{TlsFileFault, TlsSetupError};
 use super::files;
 use super::rustls::pki_types::CertificateRevocationListDer;
 use super::rustls::pki_types::pem::PemObject;
@@ -20,34 +21,28 @@ pub struct Revoked(BTreeSet<String>);
 impl Revoked {
     /// Reads one list in DER, as etcd does, or any number of lists in PEM.
     /// Errors: the file cannot be read or is not a CRL, in one line.
-    pub fn read(path: &str) -> Result<Revoked, String> {
+    pub fn read(path: &str) -> Result<Revoked, TlsSetupError> {
         Revoked::parse(path, &files::read(path)?)
     }
 
     /// Like `read`, with the contents of the file.
-    pub fn parse(path: &str, bytes: &[u8]) -> Result<Revoked, String> {
+    pub fn parse(path: &str, bytes: &[u8]) -> Result<Revoked, TlsSetupError> {
         let lists: Result<Vec<CertificateRevocationListDer<'_>>, _> =
             CertificateRevocationListDer::pem_slice_iter(files::pem_text(bytes).as_bytes()).collect();
-        let mut lists = lists.map_err(|error| format!("{path}: {error}"))?;
+        let mut lists = lists.map_err(|error| TlsFileFault::Pem(error).in_file(path))?;
         if lists.is_empty() {
             lists.push(CertificateRevocationListDer::from(bytes));
         }
         let mut revoked = Revoked::default();
         for list in &lists {
             let serials = serial_numbers(list);
-            revoked.0.extend(serials.ok_or_else(|| format!("{path}: not a CRL: x509: malformed crl"))?);
+            revoked.0.extend(serials.ok_or_else(|| TlsFileFault::NoRevocationList.in_file(path))?);
         }
         Ok(revoked)
     }
 
-    /// Errors: the certificate is revoked. The text is that of etcd.
-    pub fn check(&self, certificate: &Certificate) -> Result<(), String> {
-        let serial = certificate.serial_number();
-        if self.0.contains(&serial) {
-            Err(format!("transport: certificate serial {serial} revoked"))
-        } else {
-            Ok(())
-        }
+    pub fn contains(&self, certificate: &Certificate) -> bool {
+        self.0.contains(&certificate.serial_number())
     }
 }
 

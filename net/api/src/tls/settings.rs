@@ -38,6 +38,23 @@ pub struct Settings {
     pub is_self_signed: bool,
 }
 
+/// How settings contradict each other. The texts are those of etcd.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsConflict {
+    #[error("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")]
+    NoPair { key: String, cert: String },
+    #[error(
+        "ClientKeyFile and ClientCertFile must both be present or both absent: key: {key}, cert: {cert}]"
+    )]
+    NoClientPair { key: String, cert: String },
+    #[error(
+        "AllowedCNs and AllowedHostnames are mutually exclusive (cns={}, hostnames={})",
+        quoted(cns),
+        quoted(hostnames)
+    )]
+    TwoNameLists { cns: Vec<String>, hostnames: Vec<String> },
+}
+
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
@@ -70,27 +87,25 @@ impl Settings {
         self.client_cert_auth || !self.trusted_ca_file.is_empty()
     }
 
-    /// Checks the settings without reading files. Errors: the settings contradict each other. The texts are those of
-    /// etcd.
-    pub fn check(&self) -> Result<(), String> {
-        let Settings { cert_file, key_file, client_cert_file, client_key_file, .. } = self;
-        if cert_file.is_empty() || key_file.is_empty() {
-            return Err(format!(
-                "KeyFile and CertFile must both be present[key: {key_file}, cert: {cert_file}]"
-            ));
+    /// Checks the settings without reading files.
+    pub fn check(&self) -> Result<(), SettingsConflict> {
+        if self.cert_file.is_empty() || self.key_file.is_empty() {
+            return Err(SettingsConflict::NoPair {
+                key: self.key_file.clone(),
+                cert: self.cert_file.clone(),
+            });
         }
-        if client_cert_file.is_empty() != client_key_file.is_empty() {
-            return Err(format!(
-                "ClientKeyFile and ClientCertFile must both be present or both absent: \
-                 key: {client_key_file}, cert: {client_cert_file}]"
-            ));
+        if self.client_cert_file.is_empty() != self.client_key_file.is_empty() {
+            return Err(SettingsConflict::NoClientPair {
+                key: self.client_key_file.clone(),
+                cert: self.client_cert_file.clone(),
+            });
         }
         if !self.allowed_cns.is_empty() && !self.allowed_hostnames.is_empty() {
-            return Err(format!(
-                "AllowedCNs and AllowedHostnames are mutually exclusive (cns={}, hostnames={})",
-                quoted(&self.allowed_cns),
-                quoted(&self.allowed_hostnames)
-            ));
+            return Err(SettingsConflict::TwoNameLists {
+                cns: self.allowed_cns.clone(),
+                hostnames: self.allowed_hostnames.clone(),
+            });
         }
         Ok(())
     }
@@ -132,16 +147,16 @@ mod tests {
     fn incomplete_and_contradictory_settings_are_refused() {
         let without_certificate = Settings { key_file: "k".into(), ..Settings::default() };
         let text = "KeyFile and CertFile must both be present[key: k, cert: ]";
-        assert_eq!(without_certificate.check(), Err(text.to_owned()));
+        assert_eq!(without_certificate.check().expect_err(text).to_string(), text);
         let complete = Settings { cert_file: "c".into(), ..without_certificate };
         assert_eq!(complete.check(), Ok(()));
         let without_client_certificate = Settings { client_key_file: "ck".into(), ..complete.clone() };
         let text = "ClientKeyFile and ClientCertFile must both be present or both absent: key: ck, cert: ]";
-        assert_eq!(without_client_certificate.check(), Err(text.to_owned()));
+        assert_eq!(without_client_certificate.check().expect_err(text).to_string(), text);
         let both =
             Settings { allowed_cns: vec!["a".into()], allowed_hostnames: vec!["b".into()], ..complete };
         let text = "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[\"a\"], hostnames=[\"b\"])";
-        assert_eq!(both.check(), Err(text.to_owned()));
+        assert_eq!(both.check().expect_err(text).to_string(), text);
     }
 
     #[test]

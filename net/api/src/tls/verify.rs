@@ -97,7 +97,13 @@ impl Allowed {
         let Allowed { common_names, hostnames, revoked } = self;
         if let Some(revoked) = revoked {
             let mut presented = std::iter::once(certificate).chain(intermediates);
-            presented.try_for_each(|it| revoked.check(it)).map_err(Refusal::Other)?;
+            if let Some(listed) = presented.find(|it| revoked.contains(it)) {
+                // The text is that of etcd.
+                return Err(Refusal::Other(format!(
+                    "transport: certificate serial {} revoked",
+                    listed.serial_number()
+                )));
+            }
         }
         if common_names.is_empty() && hostnames.is_empty() {
             return Ok(());

@@ -58,7 +58,8 @@ impl Http {
         let invalid = "AWS_ENDPOINT_URL must have the form https://HOST[:PORT] or http://HOST[:PORT]";
         let server = endpoint.map(|endpoint| server_of(endpoint).ok_or(invalid)).transpose()?;
         let tls =
-            tls::Config::new(&tls::Flags { cacert: ca_file.unwrap_or_default(), ..tls::Flags::default() })?;
+            tls::Config::new(&tls::Flags { cacert: ca_file.unwrap_or_default(), ..tls::Flags::default() });
+        let tls = tls.map_err(|error| error.to_string())?;
         Ok(Http {
             tls: tls.expect("TLS was asked for").for_http1(),
             only_server: server.filter(|_| has_keys),

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdfast_api::text_file;
-use holdfast_core::quotas::QuotaRules;
+use holdfast_api::text_file::{self, TextFileError};
+use holdfast_core::quotas::{QuotaRules, RuleError};
 
 use super::MemorySettings;
 use super::report::Report;
@@ -35,17 +35,25 @@ impl QuotasFile {
         Some(file)
     }
 
-    /// Errors: the place, and what is wrong there.
-    pub fn read(&self) -> Result<QuotaRules, String> {
-        let path = self.path.display();
-        let text = text_file::read(&self.path).map_err(|error| error.to_string())?;
-        let rules =
-            text.parse::<QuotaRules>().map_err(|error| format!("{path}:{}: {}", error.line, error.what))?;
+    pub fn read(&self) -> Result<QuotaRules, QuotasFileError> {
+        let text = text_file::read(&self.path)?;
+        let rules: QuotaRules =
+            text.parse().map_err(|error| QuotasFileError::Rule { path: self.path.clone(), error })?;
+
         if rules.has_percentage() && !self.has_store_quota {
-            return Err(format!(
-                "{path}: a percentage needs a quota for the store, but --quota-backend-bytes is negative"
-            ));
+            return Err(QuotasFileError::NoStoreQuota { path: self.path.clone() });
         }
         Ok(rules)
     }
+}
+
+/// Why the rules of the file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum QuotasFileError {
+    #[error(transparent)]
+    Read(#[from] TextFileError),
+    #[error("{path}:{}: {}", error.line, error.what)]
+    Rule { path: PathBuf, error: RuleError },
+    #[error("{path}: a percentage needs a quota for the store, but --quota-backend-bytes is negative")]
+    NoStoreQuota { path: PathBuf },
 }

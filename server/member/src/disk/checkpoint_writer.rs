@@ -50,7 +50,7 @@ impl<D: Disk> CheckpointWriter<D> {
                 && reads_back.load(Ordering::Acquire)
                 && let Err(error) = read_back(&self.disk, &self.checkpoints)
             {
-                tracing::error!(error, "a snapshot is damaged and will be replaced; check the disk");
+                tracing::error!(%error, "a snapshot is damaged and will be replaced; check the disk");
                 self.remove_incomplete_file().await;
                 ok = false;
             }

@@ -77,13 +77,22 @@ impl ChunkReader {
     }
 }
 
-/// Reads the newest checkpoint at once. Errors: it is damaged.
-pub fn read_back(disk: &impl Disk, checkpoints: &Checkpoints) -> Result<(), String> {
+/// Why a checkpoint that was just written cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadBackError {
+    #[error(transparent)]
+    List(#[from] io::Error),
+    #[error("{0}")]
+    Damaged(DamagedCheckpoint<io::Error>),
+}
+
+/// Reads the newest checkpoint at once.
+pub fn read_back(disk: &impl Disk, checkpoints: &Checkpoints) -> Result<(), ReadBackError> {
     let newest = Checkpoints::new(Vec::from_iter(checkpoints.indexes().last()), Vec::new());
-    let mut pass = begin(disk, &newest).map_err(|error| error.to_string())?;
+    let mut pass = begin(disk, &newest)?;
     while !pass.is_finished() {
         let step = pass.step(CHUNK_BYTES, |path, offset, len| disk.read_uncached(path, offset, len));
-        step.map_err(|damaged| damaged.to_string())?;
+        step.map_err(ReadBackError::Damaged)?;
     }
     Ok(())
 }

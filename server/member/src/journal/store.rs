@@ -9,10 +9,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use holdfast_api::clock::time_text;
 use holdfast_core::boundary::PastRevision;
 use holdfast_core::past::{Clocks, Moments, Noted, Past, Unknown};
-use holdfast_net::journal::Moment;
+use holdfast_net::journal::{Moment, UnknownMoment};
 
 use super::events::Events;
 use super::moment_file::MomentFile;
@@ -188,38 +187,6 @@ pub(super) fn open_database(path: &Path) -> sled::Result<sled::Db> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     // sled's own timer would flush the disk each second, also without a change.
     sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None).open()
-}
-
-/// Why the revision at a time is unknown.
-#[derive(Debug, thiserror::Error)]
-pub enum UnknownMoment {
-    #[error("the clock of this member shows {}, that of the client {}", time_text(*own_ms), time_text(*client_ms))]
-    ClocksDiffer { own_ms: i64, client_ms: i64 },
-    #[error("{}", text_of_unknown(*unix_ms, *why))]
-    NotRecorded { unix_ms: i64, why: Unknown },
-}
-
-fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
-    let time = time_text(unix_ms);
-    match why {
-        Unknown::Future => format!("{time} is in the future of this member's clock"),
-        Unknown::Empty => "the journal of this member is empty".to_owned(),
-        Unknown::BeforeFirst { first_ms } => {
-            let first = time_text(first_ms);
-            format!("the journal of this member does not go back to {time}: it begins at {first}")
-        }
-        Unknown::Between { from_ms, until_ms } => format!(
-            "this member has not recorded its revision from {} to {}, or has lost its record of that time; \
-             send the request to another member",
-            time_text(from_ms),
-            time_text(until_ms)
-        ),
-        Unknown::WrongClock => {
-            format!(
-                "the clock of this member was set around {time}, or was wrong then; send the request to another member"
-            )
-        }
-    }
 }
 
 /// Reads the first eight bytes. A shorter value, which this program never writes, is read as 0.

@@ -235,7 +235,7 @@ fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
         }
         Work::Request(JournalRequest::MomentAt { unix_ms, asked_ms, reply }) => {
             // The caller may have cancelled the request. The same applies to `Events`.
-            reply.send(store.moment_at(unix_ms, asked_ms, now)?.map_err(|why| why.to_string())).ok();
+            reply.send(store.moment_at(unix_ms, asked_ms, now)?).ok();
         }
         Work::Request(JournalRequest::Events { since_unix_ms, reply }) => {
             reply.send(store.events.since(since_unix_ms)?).ok();
@@ -285,7 +285,7 @@ mod tests {
         let unix_ms = WallClock::TRUE.unix_ms();
         let response =
             journal.request(|reply| JournalRequest::MomentAt { unix_ms, asked_ms: unix_ms, reply }).await?;
-        Some(response.map(|moment| moment.revision))
+        Some(response.map(|moment| moment.revision).map_err(|why| why.to_string()))
     }
 
     async fn run_once(member: &Path, revision: i64) -> Option<Result<i64, String>> {

@@ -108,7 +108,8 @@ async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, member: Cor
     let mut accepted = Ok(QuotaRules::clone(&file.rules));
     let mut previous = accepted.clone();
     while tokio::time::timeout(INTERVAL, member.stopped()).await.is_err() {
-        let read = file.read();
+        // Errors are compared by their texts, so that each is logged once.
+        let read = file.read().map_err(|error| error.to_string());
         if read == previous && read != accepted {
             accepted = read.clone();
             match &read {

@@ -323,7 +323,7 @@ fn client_config(service: &Service) -> Result<Config, Refusal> {
         insecure_transport: service.insecure_transport,
         insecure_skip_verify: service.insecure_skip_tls_verify,
     })
-    .map_err(Refusal::InvalidClient)?;
+    .map_err(|error| Refusal::InvalidClient(error.to_string()))?;
     let (user, password) = match (service.user.split_once(':'), service.password.as_str()) {
         (Some((user, password)), "") => (user, password),
         (_, password) => (service.user.as_str(), password),

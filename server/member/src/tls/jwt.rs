@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_api::go::system::error_text;
 use holdfast_api::tls::files::{pem_text, private_key};
 use holdfast_api::tls::rustls::pki_types::PrivateKeyDer;
-use holdfast_net::tokens::SignedTokens;
+use holdfast_net::tokens::{SignError, SignedTokens};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde_json::{Value, json};
 use thiserror::Error;
@@ -51,9 +51,6 @@ enum TokenError {
     #[error("token has invalid claims: {0} is invalid")]
     Claim(&'static str),
 }
-
-/// The error for a login if only a public key is configured. The text is that of etcd.
-const VERIFY_ONLY: &str = "auth: token signing attempted with verify-only key";
 
 const METHODS: [(&str, Algorithm); 12] = [
     ("RS256", Algorithm::RS256),
@@ -116,7 +113,7 @@ impl Jwt {
             method: options.sign_method.clone(),
             why,
         };
-        let token = self.sign("", 1).map_err(KeyError::Unusable).map_err(key_error)?;
+        let token = self.sign("", 1).map_err(KeyError::Sign).map_err(key_error)?;
         self.verify(&token).map(drop).map_err(|_| JwtError::KeyMismatch)
     }
 
@@ -161,18 +158,18 @@ impl SignedTokens for Jwt {
         Some((user?.to_owned(), revision? as u64))
     }
 
-    fn sign(&self, user: &str, auth_revision: u64) -> Result<String, String> {
+    fn sign(&self, user: &str, auth_revision: u64) -> Result<String, SignError> {
         let end = since_1970() + self.ttl;
         let claims = json!({ "username": user, "revision": auth_revision, "exp": end.as_secs() });
         let token = match &self.keys {
             Keys::Library(algorithm, pair) => jsonwebtoken::encode(
                 &Header::new(*algorithm),
                 &claims,
-                pair.signing.as_ref().ok_or(VERIFY_ONLY)?,
+                pair.signing.as_ref().ok_or(SignError::VerifyOnly)?,
             ),
-            Keys::Es512(pair) => es512::encode(&claims, pair.signing.as_ref().ok_or(VERIFY_ONLY)?),
+            Keys::Es512(pair) => es512::encode(&claims, pair.signing.as_ref().ok_or(SignError::VerifyOnly)?),
         };
-        token.map_err(|error| error.to_string())
+        token.map_err(|error| SignError::Key(error.into()))
     }
 }
 
@@ -241,8 +238,7 @@ fn key_pair<Signing, Verifying>(
         let missing = || JwtError::MissingKey(options.sign_method.clone(), "a key in priv-key or pub-key");
         return public.map(|verifying| KeyPair { signing: None, verifying }).ok_or_else(missing);
     }
-    let pair =
-        private_key(&options.private_key).map_err(KeyError::Unusable).and_then(|key| read_private(&key));
+    let pair = private_key(&options.private_key).map_err(KeyError::File).and_then(|key| read_private(&key));
     let (signing, derived) = pair.map_err(key_error(&options.private_key))?;
     Ok(KeyPair { signing: Some(signing), verifying: public.unwrap_or(derived) })
 }

@@ -30,8 +30,8 @@ pub struct Secured {
 #[non_exhaustive]
 pub enum TlsError {
     /// A file that a flag names cannot be read or used.
-    #[error("{0}")]
-    File(String),
+    #[error(transparent)]
+    File(#[from] holdfast_api::tls::TlsSetupError),
     #[error(transparent)]
     SelfSigned(#[from] GenerateError),
 }
@@ -118,7 +118,7 @@ impl Secured {
 
     fn set_peer(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {
         self.peers = acceptor(tls, PortRole::Peers, &listen.peer_urls)?;
-        self.transport = PeerTransport::secure(Connector::new(tls.clone()).map_err(TlsError::File)?);
+        self.transport = PeerTransport::secure(Connector::new(tls.clone())?);
         if tls.has_certificate() {
             info!("tls-info" = %tls, "cipher-suites" = ?tls.cipher_suites, "starting with peer TLS");
         }

@@ -18,7 +18,11 @@ const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// The file cannot be parsed, or its key cannot sign.
+    #[error(transparent)]
+    File(holdfast_api::tls::TlsSetupError),
+    #[error(transparent)]
+    Sign(holdfast_net::tokens::SignError),
+    /// The public key cannot be parsed.
     #[error("{0}")]
     Unusable(String),
     /// ring does not report why it rejects a key.

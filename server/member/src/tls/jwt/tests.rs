@@ -149,7 +149,7 @@ fn public_key_is_sufficient_to_verify_but_not_to_sign() {
     let reader =
         Jwt::open(&JwtOptions { private_key: String::new(), ..both }).expect("the public key is valid");
     assert_eq!(reader.read(token.as_bytes()), Some(("ann".to_owned(), 7)));
-    assert_eq!(reader.sign("ann", 7), Err(VERIFY_ONLY.to_owned()));
+    assert!(matches!(reader.sign("ann", 7), Err(SignError::VerifyOnly)));
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Stage for ScenarioRun {
         trace::add_line(|| {
             format!("{:?} step of line {}: {:?}", self.shared.began.elapsed(), step.line, step.action)
         });
-        let action = step.action.resolved(self)?;
+        let action = step.action.resolved(self).map_err(|error| error.to_string())?;
         let cluster = Arc::clone(&self.cluster);
         let cluster = &mut lock(&cluster);
         match action {
