@@ -26,8 +26,7 @@ pub struct RequestId {
 /// Tells apart clusters with equal ids. A new cluster has the default one, and a restore or a forced start begins
 /// another.
 ///
-/// The state records it as the run of member 0, which no cluster has. So it is in every checkpoint and snapshot, and
-/// releases that do not know of histories pass it on.
+/// The state records it as the run of member 0, which no cluster has. So it is in every checkpoint and snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistoryId(pub u64);
 
@@ -62,16 +61,16 @@ pub struct AppliedRequests {
 
 /// Invariant: counters up to `floor` count as applied; `above` contains the applied ones after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Window {
-    epoch: u64,
-    floor: u64,
-    above: BTreeSet<u64>,
+pub(crate) struct Window {
+    pub epoch: u64,
+    pub floor: u64,
+    pub above: BTreeSet<u64>,
 }
 
 impl AppliedRequests {
-    /// The text for `State::hash`. Hashes were stored when the type had this name.
-    pub fn text_to_hash(&self) -> String {
-        format!("Seen {{ members: {:?} }}", self.members)
+    /// Ascending by member.
+    pub(crate) fn windows(&self) -> impl Iterator<Item = (MemberId, &Window)> {
+        self.members.iter().map(|(member, window)| (*member, window))
     }
 
     /// Records `id`. Returns false if it was applied before, or if a later run of the member has proposed something.

@@ -2,20 +2,20 @@
 //!
 //! Nothing in it depends on the flags, the clock or the restarts of a member. Such data is in `node`.
 
+mod hash;
+
 use std::collections::BTreeSet;
 
-use bytes::BytesMut;
-
-use crate::auth::{Auth, encode_auth};
+use crate::auth::Auth;
 use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
-use crate::codec::Encoder;
 use crate::footprint::entry_bytes;
-use crate::lease::{LEASE_RESERVE_BYTES, LeaseRecord, Leases};
+use crate::lease::{LEASE_RESERVE_BYTES, Leases};
 use crate::members::Members;
 use crate::memory::MemoryAccount;
 use crate::mvcc::{HashRun, Mvcc};
 use crate::seen::AppliedRequests;
+pub(crate) use hash::Fnv;
 
 /// The newest state version that this program supports. How entries are applied depends on the version in `State`, not
 /// on the program. A command raises that version when all members support the next one. A feature is used from the
@@ -151,81 +151,10 @@ impl State {
             HashRun::new(revision.0, before.0)
         }
     }
-
-    /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything.
-    /// Members that are restored apart compare it, so all releases must compute the same one.
-    pub fn hash(&self) -> u64 {
-        let mut hash = Fnv::new();
-        let mut kv = HashRun::part(self.kv.revision(), self.kv.compact_revision());
-        let mut work = u32::MAX;
-        let kv_hash = loop {
-            work = work.max(1 << 20);
-            if let Some(hash) = kv.step(&self.kv, &mut work) {
-                break hash;
-            }
-        };
-        hash.fold(&format!("{kv_hash} {} {}", self.kv.revision(), self.kv.compact_revision()));
-        for LeaseRecord { id, ttl_s, remaining_s, granted } in self.leases.iter(None) {
-            let keys: Vec<_> = self.leases.keys(id).collect();
-            hash.fold(&format!("{id} {ttl_s} {remaining_s} {keys:?}"));
-            // Leases from old checkpoints without this field keep the hash that they had.
-            if granted > LogIndex(0) {
-                hash.fold(&format!("granted {granted}"));
-            }
-        }
-        hash.fold(&format!("{:?} {:?} {}", self.members, self.alarms, self.seen.text_to_hash()));
-        // A state from before auth existed keeps the hash that it had.
-        if !self.auth.is_fresh() {
-            hash.fold_bytes(&encode_auth(&self.auth));
-        }
-        hash.fold(&format!("{} {} {}", self.applied, self.applied_term, self.version));
-        // A cluster that never had another version keeps the hash that it had.
-        if self.versions != Versions::default() {
-            hash.fold(&format!("{:?}", self.versions));
-        }
-        // So does one without stamps.
-        if self.kv.stamps.clock.beginning().is_some() {
-            self.hash_stamps(&mut hash);
-        }
-        hash.0
-    }
-
-    fn hash_stamps(&self, hash: &mut Fnv) {
-        let mut bytes = BytesMut::new();
-        self.kv.stamps.clock.encode(&mut Encoder(&mut bytes));
-        self.kv.stamps.administration.encode(&mut Encoder(&mut bytes));
-        hash.fold_bytes(&bytes);
-
-        for (id, holder) in self.leases.encoded_holders() {
-            hash.fold_bytes(&id.0.to_le_bytes());
-            hash.fold_bytes(holder);
-        }
-        self.kv.kept_stamps().for_each(|row| hash.fold_bytes(&row.encode()));
-    }
 }
 
 impl Default for State {
     fn default() -> State {
         State::new()
-    }
-}
-
-/// FNV-1a, 64 bits.
-pub(crate) struct Fnv(pub u64);
-
-impl Fnv {
-    pub fn new() -> Fnv {
-        Fnv(0xcbf2_9ce4_8422_2325)
-    }
-
-    pub fn fold(&mut self, text: &str) {
-        self.fold_bytes(text.as_bytes());
-    }
-
-    fn fold_bytes(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-        self.0 = self.0.wrapping_mul(0x0100_0000_01b3);
     }
 }
