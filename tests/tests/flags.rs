@@ -225,6 +225,19 @@ fn all_flag_errors_are_reported_together_with_the_exit_codes_of_etcd() {
     assert!(code == Some(1) && err.contains("did you mean check-config?"), "{err}");
 }
 
+#[test]
+fn version_flag_names_the_release_after_the_lines_of_etcd() {
+    for (program, lines_of_etcd) in [
+        ("holdfast", "etcd Version: 3.7.4\n"),
+        ("holdfastctl", "etcdctl version: 3.7.4\nAPI version: 3.7\n"),
+        ("holdfastutl", "etcdutl version: 3.7.4\nAPI version: 3.7\n"),
+    ] {
+        let output = Command::new(built(program)).arg("--version").output().expect("it can be started");
+        let expected = format!("{lines_of_etcd}Holdfast Version: {}\n", env!("CARGO_PKG_VERSION"));
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+    }
+}
+
 /// A reader that has read enough closes the pipe, as `head` does.
 #[test]
 fn closed_output_pipe_ends_a_program_without_error() {

@@ -62,6 +62,12 @@ fn name(path: &OsString) -> Option<String> {
 }
 
 fn run(root: &'static Spec, program: String, words: &[OsString]) -> CommandResult {
+    // Scripts compare the output of `version` with etcd's, so only the flag adds the release.
+    if words == ["--version"] {
+        run(root, program, &["version".into()])?;
+        return print(concat!("Holdfast Version: ", env!("CARGO_PKG_VERSION"), "\n").as_bytes());
+    }
+
     let found = find::find(root, words);
     let path = found.path;
     let refuse = |word: &str| {

@@ -33,6 +33,10 @@ pub fn usage(program: &str, path: &Path) -> String {
     // The global flags are listed by `options`.
     if path.specs.len() > 1 {
         out.push_str(&format!("\nFlags:\n{}", flag_lines(&visible_flags(path))));
+    } else {
+        out.push_str(
+            "\nFlags:\n      --version   show the lines of `version`, and the release of Holdfast\n",
+        );
     }
     if !spec.commands.is_empty() {
         out.push_str(&format!("\nRun \"{words} [command] --help\" to see the help of a command.\n"));
