@@ -416,11 +416,9 @@ impl Plan {
         }
     }
 
-    /// Members that run etcd or an earlier release wait for random timeouts.
+    /// Members that run etcd wait for random timeouts.
     pub fn orders_elections(&self, m: usize) -> bool {
-        self.settings.orders_elections
-            && !self.member(m).runs_etcd
-            && self.member(m).state_version >= STATE_VERSION
+        self.settings.orders_elections && !self.member(m).runs_etcd
     }
 
     /// Settings of the initial and the later members.
