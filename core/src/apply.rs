@@ -455,7 +455,7 @@ fn apply_small(
         },
         Action::LeaseGrant { id, ttl } => match state.leases.grant(id, ttl, index) {
             Ok(()) => {
-                // Earlier releases, which may still be in the cluster, would have another state.
+                // A log from before stamps must lead to the state that it has always had.
                 if state.kv.stamps.clock.running_ms().is_some() {
                     state.leases.set_holder(id, client);
                 }

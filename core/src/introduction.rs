@@ -10,7 +10,7 @@
 //!    [`FurtherInput::Introduced`](crate::FurtherInput::Introduced), whatever the result.
 //! 3. Messages follow only if neither side has an [`Objection`].
 //!
-//! It repeats the exchange about once a second. A release that sends no introduction is accepted without one.
+//! It repeats the exchange about once a second. A member that runs etcd is accepted without one.
 
 mod codec;
 

@@ -219,7 +219,7 @@ impl Trust {
     }
 
     /// Draws the consequences of what this member has learned. `connected`: the members from which messages arrive,
-    /// which includes those of releases without introductions.
+    /// which includes those that run etcd.
     pub fn review(&mut self, own: Own<'_>, connected: &[MemberId]) -> Review {
         self.has_news = false;
         if own.is_serving && self.first_revision.is_none() {

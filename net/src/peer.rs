@@ -34,18 +34,15 @@ use bytes::Bytes;
 #[cfg(not(madsim))]
 pub(crate) use dial::reason;
 pub use dial::{Dial, dial};
-pub use hello::Hello;
-pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
+pub use hello::{CLUSTER_MISMATCH, Hello, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 use holdfast_api::proto::holdfast::PeerFrame;
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
 pub use introductions::{Greeting, Introductions, Meeting};
-pub use members::request_members_as;
-pub use members::{MemberList, request_members};
+pub use members::{MemberList, request_members, request_members_as};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
-pub use presence::probe_as;
 pub use presence::{Presence, WaitingHost, probe};
 pub use round_trips::RoundTrips;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -118,8 +115,8 @@ pub struct Failure {
 #[derive(Debug)]
 pub enum PeerEvent {
     /// A member has opened a connection to this one, and its hello is valid. `peer_urls` are the URLs of that member.
-    /// If it reads messages on the connection, `outboxes` expects the outboxes whose messages are for that member.
-    Hello { from: MemberId, peer_urls: Vec<String>, outboxes: Option<oneshot::Sender<Outboxes>> },
+    /// `outboxes` expects the outboxes whose messages are for that member.
+    Hello { from: MemberId, peer_urls: Vec<String>, outboxes: oneshot::Sender<Outboxes> },
     /// A message from a member. Dropping `permit` releases its share of `RECEIVED_BYTES_MAX`.
     Message { from: MemberId, message: PeerMessage, permit: OwnedSemaphorePermit },
     /// Messages that were recently put into the member's outbox may not have reached it.
@@ -196,6 +193,7 @@ impl Shared {
         events: mpsc::UnboundedSender<PeerEvent>,
         metrics: PeerMetrics,
         transport: PeerTransport,
+        introductions: Introductions,
     ) -> Shared {
         let received_bytes = Arc::new(Semaphore::new(RECEIVED_BYTES_MAX));
         let identity = Arc::new(identity);
@@ -209,14 +207,14 @@ impl Shared {
             #[cfg(not(madsim))]
             etcd: None,
             round_trips: RoundTrips::default(),
-            introductions: Introductions::default(),
+            introductions,
             received_bytes,
             queue_bytes_max: RECEIVED_BYTES_MAX,
         }
     }
 
     /// The first frame that this member sends on a connection.
-    fn hello(&self, to: MemberId, kind: ConnectionKind, introduction: Option<Bytes>) -> PeerFrame {
+    fn hello(&self, to: MemberId, kind: ConnectionKind, introduction: Bytes) -> PeerFrame {
         let PeerIdentity { cluster_id, member_id, peer_urls } = &*self.identity;
         let hello = Hello {
             protocol: PROTOCOL,
@@ -227,7 +225,7 @@ impl Shared {
             kind,
             peer_urls: peer_urls.clone(),
         };
-        let messages = Vec::from_iter(introduction);
+        let messages = vec![introduction];
         PeerFrame { hello: hello.encode(), messages, reads_responses: true, ..PeerFrame::default() }
     }
 

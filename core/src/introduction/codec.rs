@@ -73,7 +73,7 @@ impl Introduction {
             history: d.bool()?.then_some(history),
             runs: Runs {
                 first: d.u64()?,
-                epochs: decode_numbers(d)?,
+                epochs: decode_list(d, Decoder::u64)?,
                 since: Lsn(d.u64()?),
                 published: d.u64()?,
             },
@@ -81,7 +81,7 @@ impl Introduction {
             term: decode_term(d)?,
             last: decode_position(d)?,
             committed: decode_position(d)?,
-            voters: decode_numbers(d)?.into_iter().map(MemberId).collect(),
+            voters: decode_list(d, |d| d.u64().map(MemberId))?,
             applied: LogIndex(d.u64()?),
             has_leader: d.bool()?,
             doubt: Cause::decode(d)?,
@@ -92,30 +92,22 @@ impl Introduction {
                 sighting: Sighting::decode(d)?,
                 acknowledged: decode_position(d)?,
                 is_removed: d.bool()?,
-                diverged_run: 0,
-                duplicate_run: 0,
+                ..Recollection::default()
             },
-            samples: decode_later_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
-            fingerprints: decode_later_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
-            first_runs: decode_later_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
-            coming_voters: Vec::new(),
-            may_skip_runs: false,
-            has_moved: false,
-            fork: None,
+            samples: decode_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
+            fingerprints: decode_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
+            first_runs: decode_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
+            ..Introduction::default()
         };
-
         introduction.fingerprints.truncate(FINGERPRINTS_MAX);
-        if !d.0.is_empty() {
-            introduction.of_receiver.diverged_run = d.u64()?;
-        }
-        introduction.coming_voters = decode_later_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
-        if !d.0.is_empty() {
-            introduction.of_receiver.duplicate_run = d.u64()?;
-            introduction.may_skip_runs = d.bool()?;
-            introduction.has_moved = d.bool()?;
-            let has_fork = d.bool()?;
-            introduction.fork = Some(decode_position(d)?).filter(|_| has_fork);
-        }
+
+        introduction.of_receiver.diverged_run = d.u64()?;
+        introduction.coming_voters = decode_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
+        introduction.of_receiver.duplicate_run = d.u64()?;
+        introduction.may_skip_runs = d.bool()?;
+        introduction.has_moved = d.bool()?;
+        let has_fork = d.bool()?;
+        introduction.fork = has_fork.then_some(decode_position(d)?);
         Ok(introduction)
     }
 }
@@ -127,17 +119,11 @@ fn encode_numbers(e: &mut Encoder<'_>, numbers: impl ExactSizeIterator<Item = u6
     }
 }
 
-fn decode_numbers(d: &mut Decoder) -> Result<Vec<u64>, DecodeError> {
-    (0..d.list_len()?).map(|_| d.u64()).collect()
-}
-
-/// A list that an earlier release does not send.
-fn decode_later_list<T>(
+fn decode_list<T>(
     d: &mut Decoder,
     decode_item: impl Fn(&mut Decoder) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
-    let count = if d.0.is_empty() { 0 } else { d.list_len()? };
-    (0..count).map(|_| decode_item(d)).collect()
+    (0..d.list_len()?).map(|_| decode_item(d)).collect()
 }
 
 fn decode_request(d: &mut Decoder) -> Result<RequestId, DecodeError> {

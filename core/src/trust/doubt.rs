@@ -142,7 +142,7 @@ impl Trust {
         }
 
         let has_kept_running = |other: &Introduction| other.has_leader || other.runs.current_has_served();
-        // A release without introductions is there when its messages arrive.
+        // An etcd sends no introduction, so it is there when its messages arrive.
         let is_late = |voter: &MemberId| match self.peers.contains_key(voter) {
             true => !self.has_met(*voter),
             false => !connected.contains(voter) && !self.refusals.contains_key(voter),

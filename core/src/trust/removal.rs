@@ -16,7 +16,7 @@ use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Report {
-    /// The introduction of its member to this one. `None`: it is silent, or runs a release that sends none here.
+    /// The introduction of its member to this one. `None`: it runs no member of this cluster, or is silent.
     pub introduction: Option<Introduction>,
     /// Whether it has this member's cluster id, and lists this member's id as removed.
     pub lists_as_removed: bool,
@@ -43,8 +43,7 @@ impl Trust {
         let shares_history =
             |other: &Introduction| self.shares_history(own, &self.introduction(own, other.from), other);
 
-        let without_evidence = reports.iter().filter(|report| report.introduction.is_none());
-        if witnesses().any(shares_history) || is_said_by_most(without_evidence, reports) {
+        if witnesses().any(shares_history) {
             return set_aside(Reason::Removed);
         }
 
@@ -106,9 +105,13 @@ impl Remains {
     pub fn verdict(&self, reports: &[Report]) -> Option<Verdict> {
         let is_proved =
             |report: &Report| report.lists_as_removed && self.shares_a_run_with(report) == Some(true);
-        let without_evidence = reports.iter().filter(|report| self.shares_a_run_with(report).is_none());
 
-        if reports.iter().any(is_proved) || is_said_by_most(without_evidence, reports) {
+        // Where no history can be compared, as without a ledger, no single host is believed.
+        let is_unproved =
+            |report: &&Report| report.lists_as_removed && self.shares_a_run_with(report).is_none();
+        let is_said_by_most = 2 * reports.iter().filter(is_unproved).count() > reports.len();
+
+        if reports.iter().any(is_proved) || is_said_by_most {
             return Some(set_aside(Reason::Removed));
         }
 
@@ -135,12 +138,6 @@ impl Remains {
         };
         Some(remembered.shares_a_run_with(other))
     }
-}
-
-/// Where no history can be compared, as with the hosts of an earlier release, no single host is believed: more than
-/// half of `all` other hosts must report the removal.
-fn is_said_by_most<'a>(without_evidence: impl Iterator<Item = &'a Report>, all: &[Report]) -> bool {
-    2 * without_evidence.filter(|report| report.lists_as_removed).count() > all.len()
 }
 
 fn set_aside(reason: Reason) -> Verdict {

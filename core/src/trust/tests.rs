@@ -114,7 +114,7 @@ fn damaged_data_is_set_aside_only_for_its_own_cluster() {
         ..Ledger::default()
     };
 
-    // r: its own cluster lists it as removed; s: a stranger does; e: an earlier release does; -: the host is silent.
+    // r: its own cluster lists it as removed; s: a stranger does; -: the host is silent.
     let report = |letter: char| {
         let nonce = if letter == 'r' { 2 } else { 6 };
         let introduction = "rs".contains(letter).then(|| introduction(WITNESS, &[run(1, nonce)], [0, 0]));
@@ -124,8 +124,6 @@ fn damaged_data_is_set_aside_only_for_its_own_cluster() {
         (true, "r-", "set aside"),
         (true, "s-", "ask again"),
         (true, "ss", "stop"),
-        (true, "e-", "ask again"),
-        (true, "ee", "set aside"),
         (false, "s-", "ask again"),
         (false, "rr", "set aside"),
     ] {

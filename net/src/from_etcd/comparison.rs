@@ -1,6 +1,6 @@
 //! The requests with which a member compares its data with that of other members, and its responses to theirs.
 //!
-//! Members of Holdfast ask each other below `PATH` on the peer port. Those of earlier releases respond with 404.
+//! Members of Holdfast ask each other below `PATH` on the peer port.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

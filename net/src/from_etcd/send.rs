@@ -31,7 +31,7 @@ impl SendingStream {
     pub async fn send_messages(self, peer_urls: Vec<String>) {
         let shared = &self.peers.shared;
         let (sender, outboxes) = oneshot::channel();
-        shared.report(PeerEvent::Hello { from: self.to, peer_urls, outboxes: Some(sender) });
+        shared.report(PeerEvent::Hello { from: self.to, peer_urls, outboxes: sender });
         let Ok(outbox) = outboxes.await.map(|outboxes| outboxes.messages) else { return };
         let (connection, _) = outbox.attach();
         let sent_bytes = shared.metrics.sent_bytes.with_label_values(&[&format!("{:x}", self.to)]);

@@ -8,13 +8,13 @@ use futures_util::Stream;
 use holdfast_api::proto::holdfast::peer_server;
 use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
-use holdfast_core::introduction::Objection;
+use holdfast_core::introduction::{Introduction, Objection};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::dial::Frames;
-use super::hello::{Hello, HelloError};
+use super::hello::{Hello, HelloError, introduction_in};
 use super::receive::{LastReceived, MessageReceiver};
 use super::sending_half::SendingHalf;
 use super::{PeerEvent, PeerNote, Shared, members};
@@ -48,7 +48,7 @@ impl PeerService {
     }
 
     /// Checks the first frame. Errors: the status that the other member receives.
-    async fn check_hello(&self, first: PeerFrame) -> Result<Hello, Status> {
+    async fn check_hello(&self, first: PeerFrame) -> Result<(Hello, Introduction), Status> {
         let identity = &self.shared.identity;
         let refuse = |from: MemberId, error: HelloError| {
             let why = error.to_string();
@@ -57,21 +57,23 @@ impl PeerService {
         };
         let hello = Hello::decode(first.hello).map_err(|error| refuse(MemberId(0), error))?;
         let checked = hello.check(identity.cluster_id, identity.member_id, None);
-        if let (Err(HelloError::Member { .. }), Some(introduction)) = (&checked, first.messages.first()) {
+        let introduction = introduction_in(&first.messages);
+        if let (Err(HelloError::Member { .. }), Ok(introduction)) = (&checked, &introduction) {
             self.shared.introductions.report_misdirected(introduction.clone()).await;
         }
-        checked.map_err(|error| refuse(hello.from, error))?;
-        Ok(hello)
+
+        let introduction = checked.and(introduction).map_err(|error| refuse(hello.from, error))?;
+        Ok((hello, introduction))
     }
 
     /// Returns the first frame of this member. If it has `unreachable`, it is also the last one: the other member needs
     /// the introduction to find out which of the two is wrong.
-    async fn greet(&self, hello: &Hello, introduction: Option<Bytes>) -> Result<PeerFrame, Status> {
+    async fn greet(&self, hello: &Hello, introduction: Introduction) -> Result<PeerFrame, Status> {
         let from = hello.from;
         let report =
             |why: &str| self.shared.report(PeerEvent::Note(PeerNote::Refused { from, why: why.to_owned() }));
         let greeting =
-            self.shared.introductions.meet(from, introduction).await.map_err(Status::unavailable)?;
+            self.shared.introductions.meet(from, Some(introduction)).await.map_err(Status::unavailable)?;
 
         if self.shared.is_removed(from) && !greeting.is_stranger {
             report(SENDER_REMOVED);
@@ -97,9 +99,7 @@ impl peer_server::Peer for PeerService {
         let first = timeout(HELLO_TIMEOUT, frames.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no hello"))??;
         let first = first.ok_or_else(|| Status::invalid_argument("no hello"))?;
-        let reads_responses = first.reads_responses;
-        let introduction = first.messages.first().cloned();
-        let hello = self.check_hello(first).await?;
+        let (hello, introduction) = self.check_hello(first).await?;
         let greeting = self.greet(&hello, introduction).await?;
         let is_refused = greeting.unreachable.is_some();
         let Hello { from, kind, peer_urls, .. } = hello;
@@ -111,7 +111,6 @@ impl peer_server::Peer for PeerService {
         }
 
         let (outboxes_sender, outboxes) = oneshot::channel();
-        let outboxes_sender = reads_responses.then_some(outboxes_sender);
         self.shared.report(PeerEvent::Hello { from, peer_urls, outboxes: outboxes_sender });
         let (last_received, last_received_watch) = LastReceived::channel();
         let receiver = MessageReceiver::new(self.shared.clone(), from);
@@ -144,14 +143,14 @@ impl peer_server::Peer for PeerService {
     }
 
     async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
-        let mut introduction = None;
+        let mut introduction = Bytes::new();
         if let Some(asker) = members::asker_of(&request) {
             let greeting = self.shared.introductions.meet(asker, None).await;
             introduction = greeting.map_err(Status::unavailable)?.introduction;
         }
 
         let roster = self.shared.roster.borrow();
-        let members = [members::encode(&roster.members), introduction.unwrap_or_default()].concat().into();
+        let members = [members::encode(&roster.members), introduction].concat().into();
         let removed = roster.removed.iter().map(|id| id.0).collect();
         let cluster_id = self.shared.identity.cluster_id.0;
         Ok(Response::new(MembersResponse { cluster_id, members, removed }))

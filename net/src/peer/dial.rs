@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
 
 use super::accept::REMOVED;
-use super::hello::Hello;
+use super::hello::{Hello, introduction_in};
 use super::outbox::Outbox;
 use super::receive::{LastReceived, MessageReceiver};
 use super::transport::{ConnectError, Target};
@@ -296,10 +296,11 @@ impl Dial {
         let first = first.ok_or_else(|| Ended::Broken("the connection ended".to_owned()))?;
         let checked = Hello::decode(first.hello)
             .and_then(|hello| hello.check(identity.cluster_id, identity.member_id, Some(self.member)));
-        checked.map_err(|error| Ended::Refused(error.to_string()))?;
+        let introduction = checked
+            .and(introduction_in(&first.messages))
+            .map_err(|error| Ended::Refused(error.to_string()))?;
 
-        let greeting =
-            introductions.meet(self.member, first.messages.first().cloned()).await.map_err(Ended::Broken)?;
+        let greeting = introductions.meet(self.member, Some(introduction)).await.map_err(Ended::Broken)?;
         let objection = greeting.objection.map(|objection| objection.to_string());
         match objection.or(first.unreachable.map(|refusal| refusal.why)) {
             Some(why) => Err(Ended::Refused(why)),

@@ -3,12 +3,16 @@
 //! Shape (`core/src/codec.rs`): magic, protocol u32, features u32, cluster u64, from u64, to u64, kind u8, peer URLs.
 //! Fields that a later protocol adds at the end are skipped. Adjacent protocol versions are compatible, so that a
 //! cluster can be upgraded member by member: the newer member then uses the older protocol.
+//!
+//! Builds before 0.1.0 have the same protocol number as 0.1.0. They differ by the introduction beside the hello: they
+//! send none, or one that lacks the last fields.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::introduction::Introduction;
 
 use super::ConnectionKind;
 
@@ -45,6 +49,8 @@ pub enum HelloError {
     Damaged(&'static str),
     /// The protocol versions are not adjacent.
     Protocol { remote: u32 },
+    /// The sender runs a build from which a cluster cannot roll to this release.
+    TooOld,
     /// The sender requires features that this version does not support.
     Features { unknown: u32 },
     /// The sender belongs to another cluster.
@@ -66,6 +72,13 @@ impl fmt::Display for HelloError {
                 f,
                 "{VERSION_MISMATCH}: it uses peer protocol {remote}, but this program supports only {PROTOCOL} and \
                  adjacent versions"
+            ),
+            HelloError::TooOld => write!(
+                f,
+                "{VERSION_MISMATCH}: a member with a build before 0.1.0 cannot work with release {release}; first \
+                 roll all members to 0.1.0 and wait until each has logged state-version 5, or stop all members and \
+                 start {release} on their data",
+                release = env!("CARGO_PKG_VERSION")
             ),
             HelloError::Features { unknown } => {
                 write!(
@@ -160,6 +173,12 @@ impl Hello {
             _ => Ok(()),
         }
     }
+}
+
+/// Reads the introduction in the `messages` of a frame with a hello.
+pub(super) fn introduction_in(messages: &[Bytes]) -> Result<Introduction, HelloError> {
+    let bytes = messages.first().cloned().unwrap_or_default();
+    Introduction::decode(bytes).map_err(|_| HelloError::TooOld)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Passes the introductions of members (`holdfast_core::introduction`) between the connections and the core loop.
 //!
-//! They travel in fields that earlier releases ignore: the first one as the only message of the frame with the hello,
-//! and later ones as the `hello` of a probe and of its response.
+//! The first one travels as the only message of the frame with the hello, and later ones as the `hello` of a probe and
+//! of its response.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,10 +11,10 @@ use holdfast_core::base::MemberId;
 use holdfast_core::introduction::{Introduction, Objection};
 use tokio::sync::{mpsc, oneshot};
 
-/// The end of the connections. By default, there are no introductions, and every member is accepted.
-#[derive(Clone, Debug, Default)]
+/// The end of the connections.
+#[derive(Clone, Debug)]
 pub struct Introductions {
-    meetings: Option<mpsc::UnboundedSender<Meeting>>,
+    meetings: mpsc::UnboundedSender<Meeting>,
     /// A recent introduction to each member, so that a probe need not wait for the core loop.
     recent: Arc<Mutex<BTreeMap<MemberId, Bytes>>>,
 }
@@ -33,7 +33,7 @@ pub struct Meeting {
 /// The response to a `Meeting`.
 #[derive(Debug, Default)]
 pub struct Greeting {
-    pub introduction: Option<Bytes>,
+    pub introduction: Bytes,
     pub objection: Option<Objection>,
     /// Whether the id of that member was removed, but nothing shows that it belongs to this history.
     pub is_stranger: bool,
@@ -43,7 +43,7 @@ impl Introductions {
     /// Also returns the end of the core loop.
     pub fn new() -> (Introductions, mpsc::UnboundedReceiver<Meeting>) {
         let (meetings, queue) = mpsc::unbounded_channel();
-        (Introductions { meetings: Some(meetings), recent: Arc::default() }, queue)
+        (Introductions { meetings, recent: Arc::default() }, queue)
     }
 
     /// Replaces the introductions that probes carry.
@@ -60,44 +60,39 @@ impl Introductions {
         self.recent.lock().expect("no holder panics")
     }
 
-    /// Asks the core loop without waiting for it. Errors: `received` is not an introduction of `member`.
+    /// Asks the core loop without waiting for it. Errors: the introduction is not that of `member`.
     pub(super) fn ask(
         &self,
         member: MemberId,
-        received: Option<Bytes>,
+        introduction: Option<Introduction>,
     ) -> Result<oneshot::Receiver<Greeting>, String> {
-        let introduction = received.map(Introduction::decode).transpose();
-        let introduction =
-            introduction.map_err(|error| format!("an introduction cannot be read: {}", error.0))?;
         if introduction.as_ref().is_some_and(|introduction| introduction.sender() != member) {
             return Err("an introduction is that of another member".to_owned());
         }
 
         // If the core loop has ended, the receiver fails.
         let (reply, greeting) = oneshot::channel();
-        match &self.meetings {
-            Some(meetings) => {
-                meetings.send(Meeting { member, introduction, is_misdirected: false, reply }).ok()
-            }
-            None => reply.send(Greeting::default()).ok(),
-        };
+        self.meetings.send(Meeting { member, introduction, is_misdirected: false, reply }).ok();
         Ok(greeting)
     }
 
     /// Passes on an introduction that was meant for another member. Its connection is refused in any case, but
     /// only after the core loop has taken it, so that a member that redials cannot fill the queue.
-    pub(super) async fn report_misdirected(&self, received: Bytes) {
-        let (Some(meetings), Ok(introduction)) = (&self.meetings, Introduction::decode(received)) else {
-            return;
-        };
+    pub(super) async fn report_misdirected(&self, introduction: Introduction) {
         let member = introduction.sender();
         let (reply, taken) = oneshot::channel();
-        meetings.send(Meeting { member, introduction: Some(introduction), is_misdirected: true, reply }).ok();
+        self.meetings
+            .send(Meeting { member, introduction: Some(introduction), is_misdirected: true, reply })
+            .ok();
         taken.await.ok();
     }
 
     /// Returns when the node has taken the introduction, so that no message can overtake it.
-    pub(super) async fn meet(&self, member: MemberId, received: Option<Bytes>) -> Result<Greeting, String> {
-        self.ask(member, received)?.await.map_err(|_| "the member has stopped".to_owned())
+    pub(super) async fn meet(
+        &self,
+        member: MemberId,
+        introduction: Option<Introduction>,
+    ) -> Result<Greeting, String> {
+        self.ask(member, introduction)?.await.map_err(|_| "the member has stopped".to_owned())
     }
 }

@@ -21,7 +21,7 @@ use super::transport::PeerTransport;
 #[cfg(not(madsim))]
 use crate::from_etcd::{Client, RequestError, is_etcd};
 
-/// The metadata with the id of the member that asks, in hexadecimal. Earlier releases neither send nor read it.
+/// The metadata with the id of the member that asks, in hexadecimal.
 const ASKER_KEY: &str = "holdfast-asking-member";
 
 /// The members of a cluster, as one of them reports them.

@@ -14,7 +14,7 @@ use super::{MemberList, PeerTransport, dial, members};
 /// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
 const EMPTY_KEY: &str = "holdfast-empty-host-bin";
 const OUTDATED_KEY: &str = "holdfast-outdated-host-bin";
-/// The metadata with the id of the outdated member, in hexadecimal. Earlier releases neither send nor read it.
+/// The metadata with the id of the outdated member, in hexadecimal.
 const MEMBER_KEY: &str = "holdfast-outdated-member";
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,21 +27,14 @@ pub enum Presence {
     Member(MemberList),
     /// It has no data.
     Empty,
-    /// Its member has stopped, because its data lacks entries that it had acknowledged.
-    Outdated,
     /// The member with this id has stopped, because its data is outdated or damaged.
     Lost(MemberId),
     /// It does not respond, for this reason.
     Silent(String),
 }
 
-/// Asks the host `name` at `url`.
-pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence {
-    probe_as(None, transport, name, url).await.0
-}
-
-/// Like `probe`. Also returns the introduction of the host's member to `asker`, if it sends one.
-pub async fn probe_as(
+/// Asks the host `name` at `url`. Also returns the introduction of its member to `asker`.
+pub async fn probe(
     asker: Option<MemberId>,
     transport: &PeerTransport,
     name: &str,
@@ -57,10 +50,10 @@ pub async fn probe_as(
             Ok(response) => MemberList::decode(response.into_inner())
                 .map(|(list, introduction)| (Presence::Member(list), introduction)),
             Err(status) if has_name(&status, EMPTY_KEY) => Ok((Presence::Empty, None)),
-            Err(status) if has_name(&status, OUTDATED_KEY) => {
-                Ok((lost_member(&status).map_or(Presence::Outdated, Presence::Lost), None))
-            }
-            Err(status) => Err(dial::reason(&status)),
+            Err(status) => match lost_member(&status) {
+                Some(member) if has_name(&status, OUTDATED_KEY) => Ok((Presence::Lost(member), None)),
+                _ => Err(dial::reason(&status)),
+            },
         }
     };
     let response = timeout(PROBE_TIMEOUT, request).await;
@@ -86,11 +79,7 @@ impl WaitingHost {
         WaitingHost::new(name, EMPTY_KEY, "has no data, and waits to join")
     }
 
-    pub fn outdated(name: &str) -> WaitingHost {
-        WaitingHost::new(name, OUTDATED_KEY, "has outdated data, and waits for its removal")
-    }
-
-    /// Like `outdated`, but with the id of the member, so that a late response cannot remove its successor.
+    /// It names its member, so that a late response cannot remove the successor.
     pub fn lost(name: &str, member_id: MemberId) -> WaitingHost {
         let mut host = WaitingHost::new(name, OUTDATED_KEY, "cannot use its data, and waits for its removal");
         let id = format!("{member_id:x}").parse().expect("it consists of digits");

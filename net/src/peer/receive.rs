@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::base::MemberId;
+use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::PeerMessage;
 use prometheus::IntCounter;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -36,7 +37,9 @@ impl MessageReceiver {
         }
 
         if !received.is_empty() {
-            self.greeting = Some(self.shared.introductions.ask(self.from, Some(received))?);
+            let introduction = Introduction::decode(received)
+                .map_err(|error| format!("an introduction cannot be read: {}", error.0))?;
+            self.greeting = Some(self.shared.introductions.ask(self.from, Some(introduction))?);
         }
         Ok(())
     }

@@ -39,8 +39,7 @@ pub(super) struct SendingHalf {
     pub last_received: watch::Receiver<LastReceived>,
     /// When the last frame was sent, which at first is the hello.
     pub sent_at: Instant,
-    /// The outboxes for the other member. Their sender is dropped if that member cannot receive messages on this
-    /// connection.
+    /// The outboxes for the other member. Their sender is dropped if the core loop has none for it.
     pub outboxes: oneshot::Receiver<Outboxes>,
 }
 

@@ -8,11 +8,12 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use holdfast_core::base::{ClusterId, LogIndex, MemberId};
 use holdfast_core::codec::Encoder;
+use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::{PeerMessage, Proposal, SnapshotChunk};
 use holdfast_net::listen::{Listener, PlainHttp, Security, serve_peers, whole_body};
 use holdfast_net::peer::{
-    ConnectionKind, Dial, Outbox, Outboxes, PeerEvent, PeerIdentity, PeerMetrics, PeerNote, PeerService,
-    PeerTransport, PostResult, REMOVED, Roster, Shared, dial, request_members,
+    ConnectionKind, Dial, Greeting, Introductions, Outbox, Outboxes, PeerEvent, PeerIdentity, PeerMetrics,
+    PeerNote, PeerService, PeerTransport, PostResult, REMOVED, Roster, Shared, dial, request_members,
 };
 use holdfast_net::proto::holdfast::PeerFrame;
 use holdfast_net::proto::holdfast::peer_client::PeerClient;
@@ -41,6 +42,11 @@ fn metrics() -> PeerMetrics {
     }
 }
 
+/// The introduction of a member without data. It begins with the id.
+fn introduction_of(member: u64) -> Bytes {
+    [&member.to_le_bytes(), &Introduction::default().encode()[8..]].concat().into()
+}
+
 /// A member, and the events that it receives.
 struct Peer {
     shared: Shared,
@@ -50,11 +56,27 @@ struct Peer {
 
 impl Peer {
     fn new(member: u64, cluster_id: ClusterId) -> Peer {
+        Peer::introduced_by(introduction_of(member), member, cluster_id)
+    }
+
+    /// It has no objection to anyone.
+    fn introduced_by(introduction: Bytes, member: u64, cluster_id: ClusterId) -> Peer {
+        let (introductions, mut meetings) = Introductions::new();
+        tokio::spawn(async move {
+            while let Some(meeting) = meetings.recv().await {
+                meeting
+                    .reply
+                    .send(Greeting { introduction: introduction.clone(), ..Greeting::default() })
+                    .ok();
+            }
+        });
+
         let (event_sender, events) = mpsc::unbounded_channel();
         let (roster, watched) = watch::channel(Roster::default());
         let peer_urls = vec![format!("http://m{member}:1")];
         let identity = PeerIdentity { cluster_id, member_id: MemberId(member), peer_urls };
-        let shared = Shared::new(identity, watched, event_sender, metrics(), PeerTransport::default());
+        let shared =
+            Shared::new(identity, watched, event_sender, metrics(), PeerTransport::default(), introductions);
         Peer { shared, roster, events }
     }
 
@@ -107,7 +129,7 @@ impl Peer {
 
     /// Waits for the next member that connects. Returns its id, and the sender with which its connection receives its
     /// outboxes.
-    async fn accepted(&mut self) -> (MemberId, Option<oneshot::Sender<Outboxes>>) {
+    async fn accepted(&mut self) -> (MemberId, oneshot::Sender<Outboxes>) {
         let accepted = async {
             loop {
                 if let PeerEvent::Hello { from, outboxes, .. } =
@@ -146,6 +168,16 @@ fn connected(event: &PeerEvent) -> Option<()> {
     matches!(event, PeerEvent::Note(PeerNote::Connected { .. })).then_some(())
 }
 
+fn refused(event: &PeerEvent) -> Option<(MemberId, String)> {
+    let PeerEvent::Note(PeerNote::Refused { from, why }) = event else { return None };
+    Some((*from, why.clone()))
+}
+
+fn refused_by(event: &PeerEvent) -> Option<String> {
+    let PeerEvent::Note(PeerNote::RefusedBy { why, .. }) = event else { return None };
+    Some(why.clone())
+}
+
 #[tokio::test]
 async fn messages_arrive_in_order_and_chunks_have_their_own_connection() {
     let (one, mut two) = (Peer::new(1, CLUSTER), Peer::new(2, CLUSTER));
@@ -180,7 +212,7 @@ async fn a_member_sends_on_the_connection_of_another_that_it_cannot_connect_to()
     // No program listens at the discard port.
     let (outbox_of_one, _urls) = one.dial(2, "http://127.0.0.1:9", ConnectionKind::Messages);
     let outboxes = Outboxes { messages: Arc::clone(&outbox_of_one), ..Outboxes::default() };
-    connection.expect("member 2 reads responses").send(outboxes).expect("the connection waits for them");
+    connection.send(outboxes).expect("the connection waits for them");
     // Messages are dropped until the attempt to connect has failed and the connection of member 2 is used instead.
     let post_until_stopped = async {
         loop {
@@ -221,38 +253,38 @@ async fn a_member_sends_on_the_connection_of_another_that_it_cannot_connect_to()
     }
 }
 
-/// The hello of an earlier release, which reads only probes in responses.
-fn earlier_hello(from: u64, to: u64) -> PeerFrame {
+/// From member 2 to member 1.
+fn first_frame(messages: Vec<Bytes>) -> PeerFrame {
     let mut buffer = BytesMut::new();
     let mut hello = Encoder(&mut buffer);
-    hello.u64(u64::from_le_bytes(*b"HFASTPEE")).u32(1).u32(0).u64(CLUSTER.0).u64(from).u64(to).u8(0);
+    hello.u64(u64::from_le_bytes(*b"HFASTPEE")).u32(1).u32(0).u64(CLUSTER.0).u64(2).u64(1).u8(0);
     hello.strs(&["http://m2:1".to_owned()]);
-    PeerFrame { hello: buffer.freeze(), ..PeerFrame::default() }
+    PeerFrame { hello: buffer.freeze(), messages, ..PeerFrame::default() }
 }
 
 #[tokio::test]
-async fn responses_to_an_earlier_release_contain_no_messages() {
-    let mut one = Peer::new(1, CLUSTER);
-    let (url, _served, _close) = one.serve().await;
-    let mut client = PeerClient::connect(url).await.expect("the peer port is open");
-    let frames = [
-        earlier_hello(2, 1),
-        PeerFrame { messages: vec![forward(7).encode()], probe: 5, ..PeerFrame::default() },
-    ];
-    let frames = stream::iter(frames).chain(stream::pending());
-    let mut responses = client.carry(frames).await.expect("the hello is valid").into_inner();
-    let (from, connection) = one.accepted().await;
-    assert_eq!(from, MemberId(2));
-    assert!(connection.is_none(), "no messages may be sent on this connection");
-    assert_eq!(one.message().await, (MemberId(2), forward(7)));
-    let first = responses
-        .message()
-        .await
-        .expect("the connection is open")
-        .expect("the first frame contains the hello");
-    assert!(!first.hello.is_empty());
-    let second = responses.message().await.expect("the connection is open").expect("there is a response");
-    assert_eq!(second, PeerFrame { probe: 5, ..PeerFrame::default() });
+async fn build_before_0_1_0_is_refused_in_both_directions_with_the_step_that_helps() {
+    let names_the_step = |why: &str| {
+        why.starts_with("incompatible version: ")
+            && why.contains("roll all members to 0.1.0")
+            && why.contains("or stop all members")
+    };
+    // The last of these builds ends its introduction 27 bytes earlier, and the others send none.
+    let whole = introduction_of(2);
+    for messages in [vec![whole.slice(..whole.len() - 27)], vec![]] {
+        let mut new = Peer::new(1, CLUSTER);
+        let (url, _served, _close) = new.serve().await;
+        let mut client = PeerClient::connect(url).await.expect("the peer port is open");
+        let frames = stream::iter([first_frame(messages.clone())]).chain(stream::pending());
+        let refusal = client.carry(frames).await.expect_err("it is too old");
+        assert!(names_the_step(refusal.message()), "{refusal}");
+        assert_eq!(new.until(refused).await, (MemberId(2), refusal.message().to_owned()));
+
+        let old = Peer::introduced_by(messages.concat().into(), 2, CLUSTER);
+        let (url, _served, _close) = old.serve().await;
+        let _connection = new.dial(2, &url, ConnectionKind::Messages);
+        assert_eq!(new.until(refused_by).await, refusal.message());
+    }
 }
 
 /// On a slow link, the sender's probes wait behind the chunks of a snapshot.
@@ -262,7 +294,7 @@ async fn sender_gets_a_response_even_if_no_probe_arrives() {
     let (url, _served, _close) = one.serve().await;
     let mut client = PeerClient::connect(url).await.expect("the peer port is open");
     let message = PeerFrame { messages: vec![forward(7).encode()], ..PeerFrame::default() };
-    let frames = stream::iter([earlier_hello(2, 1), message]).chain(stream::pending());
+    let frames = stream::iter([first_frame(vec![introduction_of(2)]), message]).chain(stream::pending());
     let responses = client.carry(frames).await.expect("the hello is valid").into_inner();
     let after_hello =
         tokio::time::timeout(TIMEOUT, responses.skip(1).next()).await.expect("there is a response");
@@ -326,14 +358,6 @@ async fn connection_is_restored_at_the_url_that_worked_last() {
 async fn member_of_another_cluster_is_refused_and_both_log_why() {
     let mut two = Peer::new(2, CLUSTER);
     let (url, _served, _close) = two.serve().await;
-    let refused_by = |event: &PeerEvent| match event {
-        PeerEvent::Note(PeerNote::RefusedBy { why, .. }) => Some(why.clone()),
-        _ => None,
-    };
-    let refused = |event: &PeerEvent| match event {
-        PeerEvent::Note(PeerNote::Refused { from, why }) => Some((*from, why.clone())),
-        _ => None,
-    };
     let mut of_another_cluster = Peer::new(1, ClusterId(8));
     let _connection = of_another_cluster.dial(2, &url, ConnectionKind::Messages);
     let why = "cluster ID mismatch: a member of cluster 8 connected to a member of cluster 7; all members of a cluster \

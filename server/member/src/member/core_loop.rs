@@ -311,9 +311,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 PeerEvent::Hello { from, peer_urls, outboxes } => {
                     event_log::connection_established(from, self.parts.core_handle.identity());
                     self.parts.peers.on_hello(from, peer_urls);
-                    if let Some(connection) = outboxes {
-                        self.parts.peers.attach(from, connection);
-                    }
+                    self.parts.peers.attach(from, outboxes);
                 }
                 PeerEvent::UnreachableFrom { from, failure } => {
                     self.parts.unreachable_reporter.report(from, &failure);

@@ -134,5 +134,5 @@ fn meet(node: &mut ObservedNode, Meeting { member, introduction, is_misdirected,
     }
 
     // The connection may have ended.
-    reply.send(Greeting { introduction: Some(own), objection, is_stranger }).ok();
+    reply.send(Greeting { introduction: own, objection, is_stranger }).ok();
 }

@@ -398,9 +398,9 @@ fn new_peer_links(
     let (dial, dials) = mpsc::unbounded_channel();
     let (publish, roster) = watch::channel(Roster { members: known.clone(), ..Roster::default() });
     let local = PeerIdentity { cluster_id, member_id, peer_urls };
+    let (transport, introductions) = (peer_listener.transport(), recovery.introductions.clone());
     let mut shared =
-        Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), peer_listener.transport());
-    shared.introductions = recovery.introductions.clone();
+        Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), transport, introductions);
     shared.timeouts = config.machine.peer_timeouts;
     shared.limit_queues(config.memory.peer_queue_bytes());
     #[cfg(not(madsim))]

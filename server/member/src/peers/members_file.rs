@@ -19,7 +19,7 @@ use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_net::core_handle::CoreHandle;
-use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe_as};
+use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe};
 use thiserror::Error;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -244,7 +244,7 @@ async fn ask_all(
         let mut introduction = None;
         for url in &host.urls {
             if host.name != own_name && matches!(presence, Presence::Silent(_)) {
-                (presence, introduction) = probe_as(asker, transport, &host.name, url).await;
+                (presence, introduction) = probe(asker, transport, &host.name, url).await;
             }
         }
         Seen { host, presence, introduction }

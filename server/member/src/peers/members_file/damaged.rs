@@ -44,7 +44,7 @@ pub async fn wait_for_removal(
 ) -> Result<(), ForeignData> {
     let mut known = Standing::Unknown;
     loop {
-        // A leader of an earlier release would remove the member at this host, whichever id the request has.
+        // Ids repeat after a reinstall, so the id in these files may be that of a member whose data is elsewhere.
         let host = match known {
             Standing::Unknown => WaitingHost::damaged(&settings.name),
             Standing::AtThisHost => WaitingHost::lost(&settings.name, own.member_id),

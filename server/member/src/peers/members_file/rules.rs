@@ -143,7 +143,6 @@ pub fn next_change(
         let lost = |member| Change::RemoveLost(Member { name: seen.host.name.clone(), ..member });
         match (member_at(seen), &seen.presence) {
             (Some(member), Presence::Empty) if member.is_started() => changes.push(lost(member)),
-            (member, Presence::Outdated) => changes.extend(member.map(lost)),
             (Some(member), Presence::Member(_)) if member.is_learner && member.is_started() => {
                 changes.push(Change::Promote(member));
             }
@@ -187,7 +186,7 @@ impl Seen {
 
     /// Whether the response proves that a cluster has been created.
     fn shows_cluster(&self) -> bool {
-        matches!(self.presence, Presence::Member(_) | Presence::Outdated | Presence::Lost(_))
+        matches!(self.presence, Presence::Member(_) | Presence::Lost(_))
     }
 
     fn check_responds(&self) -> Result<(), Wait> {

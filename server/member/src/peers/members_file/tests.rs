@@ -27,11 +27,10 @@ fn members(letters: &str) -> Vec<Member> {
     (0..).zip(letters.chars()).filter(|(_, letter)| *letter != '-').map(member).collect()
 }
 
-/// A word for each host: `empty`, `outdated`, `lost-ID`, `silent`, or the members that it reports.
+/// A word for each host: `empty`, `lost-ID`, `silent`, or the members that it reports.
 fn seen(words: &str) -> Vec<Seen> {
     let presence = |word| match word {
         "empty" => Presence::Empty,
-        "outdated" => Presence::Outdated,
         "lost-3" => Presence::Lost(MemberId(3)),
         "lost-9" => Presence::Lost(MemberId(9)),
         "silent" => Presence::Silent("refused".to_owned()),
@@ -58,8 +57,7 @@ fn empty_host_starts_only_if_no_data_can_be_lost() {
         ("m0", "silent empty VVV", Err(Wait::Leader)),
         ("m1", "vvv silent empty", Ok("joins")),
         ("m1", "Vl silent silent", Ok("joins")),
-        ("m1", "Vvv silent outdated", Ok("joins")),
-        ("m0", "silent empty outdated", Err(Wait::Leader)),
+        ("m1", "Vvv silent lost-3", Ok("joins")),
         ("m0", "silent empty lost-3", Err(Wait::Leader)),
         // The list of m0 is outdated in these cases.
         ("m1", "vvv silent silent", silent()),
@@ -78,7 +76,7 @@ fn host_that_may_have_voted_keeps_its_id_only_if_no_majority_can_replace_it() {
     for (number, hosts, expected) in [
         (2, "VVv VVv silent", Err(Wait::Replacement(MemberId(3)))),
         (0, "silent vVv vvv", Err(Wait::Replacement(MemberId(1)))),
-        (3, "VVVvv VVVvv VVVvv silent outdated", Err(Wait::Replacement(MemberId(4)))),
+        (3, "VVVvv VVVvv VVVvv silent lost-3", Err(Wait::Replacement(MemberId(4)))),
         // No client has been served yet, or the host is a learner.
         (2, "vvv vvv silent", Ok(())),
         (2, "VVl VVl silent", Ok(())),
@@ -101,7 +99,7 @@ fn only_an_empty_founder_shows_that_there_is_no_cluster_yet() {
         ("empty silent silent", true),
         ("silent silent empty", false),
         ("empty silent vvv", false),
-        ("empty silent outdated", false),
+        ("empty silent lost-3", false),
     ] {
         assert_eq!(is_before_founding(&seen(hosts)), expected, "{hosts}");
     }
@@ -130,9 +128,9 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
         ("VVv", "silent V empty", 3, "nothing"),
         ("VVl", "silent V V", 3, "nothing"),
         ("VVV", "silent V empty", 3, "remove m2, which has lost its data"),
-        ("VVl", "silent V outdated", 3, "remove m2, which has lost its data"),
-        ("VVv", "silent V outdated", 3, "remove m2, which has lost its data"),
-        ("VV", "silent V outdated", 3, "nothing"),
+        ("VVl", "silent V lost-3", 3, "remove m2, which has lost its data"),
+        ("VVv", "silent V lost-3", 3, "remove m2, which has lost its data"),
+        ("VV", "silent V lost-3", 3, "nothing"),
         ("VVV", "silent V lost-3", 3, "remove m2, which has lost its data"),
         ("VVl", "silent V lost-9", 3, "nothing"),
         ("VV", "silent V empty", 3, "add m2 as a learner"),
