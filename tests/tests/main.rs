@@ -32,7 +32,7 @@ mod from_etcd;
 mod fuzz;
 mod gateway;
 mod gateway_websocket;
-mod golden_doubt;
+mod golden_directories;
 mod greedy_clients;
 mod grpc_proxy;
 mod holdfastctl;
