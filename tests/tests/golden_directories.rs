@@ -1,5 +1,9 @@
-//! The ledger of a member in doubt stays readable. The server of `e7203851` wrote the three data directories in
-//! `tests/golden/member-in-doubt`. Never write them again: a new format gets a directory of its own.
+//! Stopped clusters of earlier servers start on their data. Never write these directories again: a new format gets a
+//! directory of its own.
+//!
+//! `tests/golden/release-0.1.0` has state version 5, with stamps in checkpoints and in the log, ledgers and journals.
+//!
+//! `tests/golden/member-in-doubt` has state version 4. The server of `e7203851` wrote it:
 //!
 //! 1. All members stored the key `earlier`, and m3 was killed.
 //! 2. m1 and m2 acknowledged the key `last`, and were killed. A bit of that write was flipped in the log of m2.
@@ -16,10 +20,10 @@ use std::process::{Command, Output};
 use flate2::read::GzDecoder;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
-use holdfast_tests::process::{Program, Schemes, Server, built};
-use holdfast_tests::wait::until;
+use holdfast_tests::process::{Program, Schemes, Server, built, run_ctl};
+use holdfast_tests::wait::{block_until, until};
 
-const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/member-in-doubt");
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden");
 const INITIAL_CLUSTER: &str = "m1=unix://m1:2380,m2=unix://m2:2380,m3=unix://m3:2380";
 
 /// The records of m1 and m3 in the ledger of m2.
@@ -30,11 +34,11 @@ const IN_DOUBT: usize = 1;
 const LAGGING: usize = 2;
 
 /// The three members with copies of their directories. None of them runs.
-fn stored_cluster() -> ProcessCluster {
+fn stored_cluster(name: &str) -> ProcessCluster {
     let mut cluster =
         ProcessCluster::prepare(&std::env::temp_dir(), Program::holdfast(), Schemes::PLAIN, 3, &[]);
     let scratch = cluster.scratch().to_owned();
-    unpack(Path::new(GOLDEN), &scratch).expect("scratch is writable");
+    unpack(&Path::new(GOLDEN).join(name), &scratch).expect("scratch is writable");
 
     for member in &mut cluster.members {
         let url = format!("unix://{}:2380", member.name());
@@ -90,9 +94,57 @@ async fn has_key(member: &mut Server, key: &'static str) -> bool {
     Client::new(&member.endpoint()).get(key, 0).await.expect("a majority runs").is_some()
 }
 
+/// Runs a command that must succeed, and returns its output.
+fn ctl(member: &Server, line: &str) -> String {
+    let (has_succeeded, output) = run_ctl(&built("holdfastctl"), member, &Vec::from_iter(line.split(' ')));
+    assert!(has_succeeded, "{line} on {}: {output}", member.name());
+    output
+}
+
+/// The expected lines are those that 0.1.0 has printed.
+#[test]
+fn cluster_of_release_0_1_0_starts_with_all_that_it_has_stored() {
+    let mut cluster = stored_cluster("release-0.1.0");
+    cluster.members.iter_mut().for_each(Server::spawn);
+
+    for member in &mut cluster.members {
+        member.wait_ready();
+        for (line, expected) in [
+            ("get --prefix app/", "app/colour\ngreen\napp/leased\nkept\n"),
+            ("blame app/colour --rev=2", "2 (2027-01-08T15:16:02.506Z, user \"alice\" at 127.0.0.1:43432)"),
+            ("blame app/colour", "6 (2027-01-08T15:16:08.217Z, user \"alice\" at 127.0.0.1:43462)"),
+            ("lease timetolive 6c24f4ec7af2fdba --keys", "attached keys([app/leased])"),
+            ("user list", "alice\nbob\nroot\n"),
+            ("endpoint hashkv", ", 1917326231, 6\n"),
+        ] {
+            let output = ctl(member, &format!("--user=root:root {line}"));
+            assert!(output.contains(expected), "{line} on {}: {output}", member.name());
+        }
+    }
+
+    let journal = ctl(&cluster.members[0], "--user=root:root journal --since=2027-01-08T00:00:00Z");
+    assert!(journal.contains("2027-01-08T15:16:09.542Z, UserAdd, 104 ms, ok"), "{journal}");
+    ctl(&cluster.members[0], "--user=alice:alice put app/colour blue");
+}
+
+#[test]
+fn changes_before_state_version_5_keep_their_times_and_have_no_author() {
+    let mut cluster = stored_cluster("member-in-doubt");
+    cluster.members.iter_mut().for_each(Server::spawn);
+    let member = &mut cluster.members[INTACT];
+    member.wait_ready();
+    block_until("the cluster has its state version", || member.log().contains(r#""state-version":5"#));
+    ctl(member, "put later value");
+
+    // The journal has this time between the two stored keys.
+    assert_eq!(ctl(member, "get --from-key a --keys-only --at=2027-01-04T17:56:20Z"), "earlier\n\n");
+    assert!(ctl(member, "blame earlier").contains("not recorded"));
+    assert!(ctl(member, "blame later").contains("127.0.0.1:"));
+}
+
 #[tokio::test]
 async fn member_waits_for_the_intact_one_and_then_recovers() {
-    let mut cluster = stored_cluster();
+    let mut cluster = stored_cluster("member-in-doubt");
     cluster.members[IN_DOUBT].spawn();
     cluster.members[LAGGING].spawn();
     until_it_reports(&cluster.members[IN_DOUBT], names_only_the_intact_member).await;
@@ -107,7 +159,7 @@ async fn member_waits_for_the_intact_one_and_then_recovers() {
 /// Consent is given for the id of a doubt. It would not count if the member had only found the damage in its log again.
 #[tokio::test]
 async fn consent_to_the_stored_doubt_ends_the_wait() {
-    let mut cluster = stored_cluster();
+    let mut cluster = stored_cluster("member-in-doubt");
     let warning = accept_loss(&cluster.members[IN_DOUBT], &[]);
     assert!(!warning.status.success(), "{warning:?}");
     assert!(names_only_the_intact_member(&String::from_utf8_lossy(&warning.stdout)), "{warning:?}");
@@ -124,7 +176,7 @@ async fn consent_to_the_stored_doubt_ends_the_wait() {
 /// The two other members are down, so the member can know how far they had come only from its ledger.
 #[tokio::test]
 async fn member_keeps_the_stored_sightings() {
-    let mut cluster = stored_cluster();
+    let mut cluster = stored_cluster("member-in-doubt");
     let member = &mut cluster.members[IN_DOUBT];
     let path = member.directory().join("member/ledger");
     let stored = fs::read(&path).expect("it has a ledger");
