@@ -14,7 +14,7 @@ group() {
 group ring-1 "the tests of the core's simulator at their full size"
 group ring-2 "1,000 seeds of the whole server, optimised"
 group ring-3 "the slow tests with real processes at their full size"
-group upgrades "moves from earlier releases of etcd, and an upgrade from state version 3" net/etcd
+group upgrades "moves from earlier releases of etcd, and back to them" net/etcd
 group console "the console and the simulator's page in a browser" \
     server/ctl/console 'server/ctl/src/console*' 'sim/tools/src/explain*' \
     sim/tools/tests/external/browser.rs tests/tests/console.rs

@@ -9,10 +9,9 @@ export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 # shellcheck disable=SC2034 # Other scripts read them.
 readonly etcd_version=v3.7.4 kubernetes_version=1.34.3 apiserver_version=v0.37.2
 
-# The commits whose programs and data must keep working, oldest first.
-earlier_mains=(e11c1a5 bce1413f 89f3e896 f9627500 e7203851)
+# The commit of 0.1.0, the oldest release from which a cluster can roll to this one.
 # shellcheck disable=SC2034 # Other scripts read it.
-readonly latest_main=${earlier_mains[-1]}
+readonly previous_release=175ff367
 
 # skipped REASON: reports a check that cannot run on this machine. With HOLDFAST_NO_SKIPS, the script fails.
 skipped() {
@@ -40,15 +39,6 @@ full_hash() {
         *) echo "${0##*/}: this needs the commit $1, and so a clone instead of a source archive" ;;
     esac >&2
     return 2
-}
-
-# cargo_at COMMIT FOLDER ARGUMENT...: unpacks a commit in FOLDER/source, and runs Cargo there with FOLDER/target.
-cargo_at() {
-    rm -rf "$2/source" && mkdir -p "$2/source"
-    # With the time of the commit, the files could look older than a build of other sources.
-    git archive "$1" | tar -x --touch -C "$2/source"
-    # Commits up to f9627500 need the protoc that one of their dependencies brings.
-    env --chdir="$2/source" --unset=PROTOC CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=../target cargo "${@:3}"
 }
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -184,7 +174,11 @@ install_earlier_server() {
 build_earlier_server() {
     local work
     work=$(realpath -m "${CARGO_TARGET_DIR:-target}/upgrade/$1")
-    cargo_at "$1" "$work" build --quiet --locked --workspace --bin holdfast
+    rm -rf "$work" && mkdir -p "$work"
+    git archive "$1" | tar -x -C "$work"
+    # Commits up to f9627500 need the protoc that one of their dependencies brings.
+    env --chdir="$work" --unset=PROTOC CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=target \
+        cargo build --quiet --locked --workspace --bin holdfast
     install -D "$work/target/debug/holdfast" "$earlier_server"
     rm -rf "$work"
 }

@@ -44,7 +44,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # ci/upgrade and ci/api/check build earlier commits.
+          # ci/upgrade builds the previous release.
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
@@ -54,7 +54,7 @@ jobs:
       # The checkout belongs to the user of the runner, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
-      - name: Cache the tools, the servers of earlier commits, and the builds of Go
+      - name: Cache the tools, the server of the previous release, and the builds of Go
         uses: actions/cache@v4
         with:
           path: |

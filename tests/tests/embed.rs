@@ -82,9 +82,14 @@ async fn stopped_member_starts_again_at_once_with_its_ports_and_data() {
 }
 
 #[tokio::test]
-async fn chosen_port_is_in_the_list_of_members() {
+async fn chosen_ports_are_returned_and_in_the_list_of_members() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let member = start_ready(&flags(directory.path(), "http://127.0.0.1:0", &free_url()));
+    let mut flags = flags(directory.path(), "http://127.0.0.1:0", &free_url());
+    flags.push("--listen-metrics-urls=http://127.0.0.1:0".to_owned());
+    let member = start_ready(&flags);
+
+    let (_, port) = member.metrics_urls()[0].rsplit_once(':').expect("the URL has a port");
+    assert!(http_get(port.parse().expect("it is a number"), "/metrics").is_some());
 
     let mut client = Client::new(&member.client_urls()[0]);
     let listed = client.cluster.member_list(pb::MemberListRequest::default()).await.expect("it serves");

@@ -12,7 +12,6 @@ mod bad_member;
 mod changes;
 mod clients;
 mod cluster;
-mod commands;
 mod compaction;
 mod concurrency;
 mod console;

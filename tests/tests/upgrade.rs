@@ -1,5 +1,4 @@
-//! Rolling upgrades from the server of an earlier commit, and the way back. `ci/upgrade` builds that server, and runs
-//! these tests.
+//! Rolling upgrades from the previous release, and the way back. `ci/upgrade` builds its server, and runs these tests.
 
 #![cfg(not(madsim))]
 
@@ -11,7 +10,7 @@ use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::process::{Program, Server, built, run_ctl};
 use holdfast_tests::ring3::{Plan, Run, filler};
-use holdfast_tests::wait::{block_until, until};
+use holdfast_tests::wait::until;
 
 /// Number of revisions that clients must write under each leader.
 const REVISIONS: i64 = 30;
@@ -28,25 +27,19 @@ fn earlier() -> Program {
     Program::Holdfast(PathBuf::from(path))
 }
 
+/// Both releases have the same state version, so the way back stays open after the last member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_are_upgraded_under_load() {
+async fn members_are_upgraded_and_go_back_under_load() {
     let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(12, 3) }).await;
     upgrade_two_members(&mut run).await;
     restart(&mut run, 2, &Program::holdfast());
     lead(&mut run, 2).await;
-    println!("upgrade: {:?}", run.end().await);
-}
 
-/// While one member runs the earlier server, the others write only what that server can open.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_go_back_under_load() {
-    let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(13, 3) }).await;
-    upgrade_two_members(&mut run).await;
-    for index in [0, 1] {
+    for index in [0, 1, 2] {
         restart(&mut run, index, &earlier());
         lead(&mut run, index).await;
     }
-    println!("way back: {:?}", run.end().await);
+    println!("upgrade and way back: {:?}", run.end().await);
 }
 
 /// Upgrades two of three members, one by one. In each mixed cluster, each of the two programs leads for a while.
@@ -122,6 +115,12 @@ fn output_as(user: &str, member: &Server, command: &str) -> String {
     output
 }
 
+fn enable_auth(member: &Server) {
+    for command in ["user add root:root", "user grant-role root root", "auth enable"] {
+        output_as("root", member, command);
+    }
+}
+
 /// Creates a user who may use only the key of its name, and a lease for that key. Returns the id of the lease.
 fn add_user(user: &str, member: &Server) -> String {
     output_as("root", member, &format!("role add {user}"));
@@ -143,12 +142,10 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
         let status = status(&member.endpoint()).await.expect("the member is ready");
         ids.push(status.header.expect("every response has a header").member_id);
     }
-    for command in ["user add root:root", "user grant-role root root", "auth enable"] {
-        output_as("root", &cluster.members[0], command);
-    }
+    enable_auth(&cluster.members[0]);
     let mut users = vec![("first".to_owned(), add_user("first", &cluster.members[0]))];
-    for (program, member_count) in [(Program::holdfast(), 2), (earlier(), 2), (Program::holdfast(), 3)] {
-        for (index, id) in ids.iter().enumerate().take(member_count) {
+    for program in [Program::holdfast(), earlier()] {
+        for (index, id) in ids.iter().enumerate() {
             let member = &mut cluster.members[index];
             member.terminate();
             member.set_program(program.clone());
@@ -167,66 +164,23 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
     }
 }
 
-/// After a complete upgrade, the cluster raises its state version, which the earlier server does not support.
+/// This way is open for every earlier build, so `ci/upgrade --stopped` runs it with any of them.
 #[test]
-fn earlier_server_refuses_a_complete_upgrade_and_damages_nothing() {
-    let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut server = Server::start(earlier(), scratch.path(), &[]);
-    let ctl = |server: &Server, words: &[&str]| run_ctl(&built("holdfastctl"), server, words);
-    let start = |server: &mut Server, program| {
-        server.set_program(program);
-        server.spawn();
-    };
-    assert!(ctl(&server, &["put", "k1", "earlier"]).0);
-    server.terminate();
-    start(&mut server, Program::holdfast());
-    server.wait_ready();
-    assert!(ctl(&server, &["put", "k2", "later"]).0);
-    server.terminate();
+fn stopped_cluster_starts_on_the_data_of_the_earlier_server() {
+    let mut cluster = ProcessCluster::start(earlier(), 3, &["--bcrypt-cost=4"]);
+    enable_auth(&cluster.members[0]);
+    let lease = add_user("first", &cluster.members[0]);
+    cluster.members.iter_mut().for_each(Server::kill);
 
-    start(&mut server, earlier());
-    assert_eq!(server.wait_end().code(), Some(1), "{}", server.log_tail());
-    // The second text is that of `e11c1a5`.
-    let reasons = ["the data was written by a newer release", "the cluster's state is of a later version"];
-    assert!(reasons.iter().any(|reason| server.log().contains(reason)), "{}", server.log_tail());
-    start(&mut server, Program::holdfast());
-    server.wait_ready();
-    assert_eq!(ctl(&server, &["get", "--prefix", "k", "--print-value-only"]).1, "earlier\nlater\n");
-}
-
-#[test]
-fn times_of_the_earlier_server_stay_readable_and_its_changes_have_no_author() {
-    let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut server = Server::start(earlier(), scratch.path(), &[]);
-    let ctl = |server: &Server, words: &[&str]| run_ctl(&built("holdfastctl"), server, words).1;
-    let now = || chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true);
-
-    let mut times = Vec::new();
-    for value in ["first", "second"] {
-        ctl(&server, &["put", "old", value]);
-        block_until("the journal has the value", || {
-            ctl(&server, &["get", "old", "--at", &now()]).contains(value)
-        });
-        times.push(now());
+    for member in &mut cluster.members {
+        member.set_program(Program::holdfast());
+        member.spawn();
     }
-    server.terminate();
-    server.set_program(Program::holdfast());
-    server.spawn();
-    server.wait_ready();
-    block_until("the cluster has its state version", || {
-        server.log().contains("updated the version of the cluster's state")
-    });
-    // Nothing is written or asked in this time, which belongs to the log nevertheless.
-    std::thread::sleep(Duration::from_secs(1));
-    let quiet = now();
-    ctl(&server, &["put", "old", "third"]);
-    assert_eq!(ctl(&server, &["get", "old", "--at", &quiet]), "old\nsecond\n");
-    assert!(ctl(&server, &["blame", "old", "--rev=3"]).contains("not recorded"));
-    ctl(&server, &["put", "new", "third"]);
-
-    assert_eq!(ctl(&server, &["get", "old", "--at", &times[0]]), "old\nfirst\n");
-    assert_eq!(ctl(&server, &["get", "new", "--at", &now()]), "new\nthird\n");
-    assert!(ctl(&server, &["blame", "new"]).contains("127.0.0.1:"));
+    for member in &mut cluster.members {
+        member.wait_ready();
+        check_user("first", &lease, member);
+    }
+    add_user("second", &cluster.members[1]);
 }
 
 fn check_user(user: &str, lease: &str, member: &Server) {

@@ -266,9 +266,11 @@ fn interrupted_conversion_is_completed_or_undone() {
 
 #[test]
 fn flags_that_etcd_lacks_are_listed() {
-    let flags =
-        include_str!("../../golden/commands.txt").lines().filter_map(|line| line.strip_prefix("holdfast --"));
-    let flags = Vec::from_iter(flags.map(|name| format!("--{name}=1")));
+    let help = Command::new(Program::holdfast().path()).arg("--help").output().expect("it is built");
+    let help = String::from_utf8_lossy(&help.stdout);
+    let names = help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next());
+    let flags = Vec::from_iter(names.filter(|name| *name != "help").map(|name| format!("--{name}=1")));
+    assert!(flags.contains(&"--data-dir=1".to_owned()), "{help}");
 
     for (minor, etcd) in releases() {
         let arguments = format!("--version=3.{minor} -- {}", flags.join(" "));
