@@ -26,7 +26,7 @@ build_programs() {
 
 # Prints the files of the manual and those that its pages link to, each followed by a zero byte.
 list_manual() {
-    local manual=(README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs) linked=() page link
+    local manual=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs) linked=() page link
     while IFS=: read -r page link; do
         linked+=("$(dirname "$page")/${link:2:-1}")
     done < <(grep -roE --include '*.md' '\]\([^)#:]+[)#]' "${manual[@]}")
