@@ -114,6 +114,8 @@ pub fn admit(
         Request::Hash => Admitted::Local(Query::Hash),
         Request::Backup => Admitted::Local(Query::Backup),
         Request::BackupHistory(request) => Admitted::Local(Query::BackupHistory(request)),
+        Request::Changes(query) if query.is_linearizable() => Admitted::Linearizable(Query::Changes(query)),
+        Request::Changes(query) => Admitted::Local(Query::Changes(query)),
         Request::Status => Admitted::Status,
         Request::Defragment => Admitted::Defragment,
         Request::MemberAdd { peer_urls, is_learner, unix_s } => {
@@ -159,6 +161,7 @@ pub(crate) fn needs_quorum(request: &Request) -> bool {
         Request::Range(range) => !range.serializable,
         Request::Txn(txn) => !is_read_only(txn) || !is_serializable(txn),
         Request::MemberList { linearizable } => *linearizable,
+        Request::Changes(query) => query.is_linearizable(),
         Request::Auth(AuthRequest::Authenticate { .. })
         | Request::LeaseLeases
         | Request::HashKv { .. }
@@ -198,7 +201,7 @@ fn check_identity(request: &Request, identity: Option<&Identity>, state: &State)
         | Request::MemberUpdate { .. }
         | Request::MemberPromote { .. }
         | Request::MoveLeader { .. } => state.auth.check_admin(principal.user),
-        Request::LeaseGrant(_) | Request::LeaseRevoke { .. } | Request::Status => {
+        Request::LeaseGrant(_) | Request::LeaseRevoke { .. } | Request::Status | Request::Changes(_) => {
             state.auth.check_known(principal)
         }
         _ => Ok(()),

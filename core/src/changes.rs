@@ -1,15 +1,180 @@
 //! Questions about changes: their stamps, the revision at a time, and the trail of all changes.
 //!
 //! The answers depend only on the replicated state, so members that have applied the same entries give the same ones.
-//! The program asks between two turns, and checks the caller's rights. No answer takes more work than a turn may.
+//! They are reads like any other, and no answer takes more work than a turn may.
 
-use crate::base::{Key, Revision};
-use crate::stamp::{AdminChange, Stamp, Stamps, UnknownTime};
-use crate::state::State;
+use bytes::Bytes;
+
+use crate::auth::Principal;
+use crate::base::{Key, KeyRange, Revision};
+use crate::seen::HistoryId;
+use crate::stamp::{AdminChange, Author, Beginning, Stamp, Stamps, UnknownTime};
+use crate::state::{STAMPS_SINCE, State};
 
 /// Limits for a page of the trail. Its last entry may exceed that for the bytes.
 const PAGE_ENTRIES_MAX: usize = 1000;
 const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// Limit for the changes or revisions in one question. Further ones get no answer.
+pub const ASKED_MAX: usize = 1000;
+
+/// If two clocks differ by more, one of them is wrong.
+pub const CLOCK_DIFFERENCE_MS_MAX: i64 = 60_000;
+
+/// A question about changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangesQuery {
+    /// The stamps of changes within a range, which the user must be allowed to read. Only root learns their authors.
+    Stamps { key: Bytes, range_end: Bytes, changes: Vec<(Bytes, Revision)>, is_linearizable: bool },
+    /// The times of revisions, for root.
+    Times(Vec<Revision>),
+    /// The last revision at or before a time, for any user. If the log does not reach that time yet, the leader is asked
+    /// to log its clock, and the client asks again.
+    RevisionAt { unix_ms: i64 },
+    /// The entries of the trail after a position, or its first ones, for root.
+    Trail { after: Option<(TrailId, Position)> },
+}
+
+/// The answer to the [`ChangesQuery`] of the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangesAnswer {
+    Stamps {
+        stamps: Vec<Result<ShownStamp, NoStamp>>,
+        hides_authors: bool,
+    },
+    /// `None`: this member has no stamp. `Some(None)`: the leader's clock was wrong.
+    Times(Vec<Option<Option<i64>>>),
+    RevisionAt(TimeInLog),
+    Trail(Result<TrailPage, NoTrail>),
+}
+
+/// What a user may see of a [`Stamp`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShownStamp {
+    pub unix_ms: Option<i64>,
+    pub author: Option<Author>,
+}
+
+impl From<Stamp> for ShownStamp {
+    fn from(Stamp { unix_ms, author }: Stamp) -> ShownStamp {
+        ShownStamp { unix_ms, author: Some(author) }
+    }
+}
+
+/// What the log says about a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeInLog {
+    /// The revision, and its own time if that is known.
+    pub revision: Result<(Revision, Option<i64>), UnknownTime>,
+    /// The last time in the log.
+    pub now_ms: Option<i64>,
+    pub beginning: Option<Beginning>,
+    pub compacted: Revision,
+    has_stamps: bool,
+}
+
+/// Identifies the trail of a cluster. Ids repeat after a reinstall, but the first time of the log does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrailId {
+    pub began_ms: u64,
+    pub history: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrailPage {
+    pub trail: TrailId,
+    /// Each with the position after it.
+    pub entries: Vec<(TrailEntry, Position)>,
+}
+
+/// Why the trail cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoTrail {
+    /// The log has no time yet.
+    NotBegun,
+    /// The position belongs to another cluster or history.
+    ForeignPosition,
+}
+
+impl ChangesQuery {
+    /// Without a quorum, a member that is cut off would report for ever that its trail has no new entry.
+    pub fn is_linearizable(&self) -> bool {
+        matches!(self, ChangesQuery::Trail { .. } | ChangesQuery::Stamps { is_linearizable: true, .. })
+    }
+
+    /// Whether a later reading of the leader's clock would allow a better answer.
+    pub(crate) fn needs_newer_time(&self, state: &State, wall_ms: i64) -> bool {
+        match *self {
+            ChangesQuery::RevisionAt { unix_ms } => !TimeInLog::of(state, unix_ms).is_final(unix_ms, wall_ms),
+            ChangesQuery::Trail { .. } => state.kv.stamps.clock.beginning().is_none(),
+            ChangesQuery::Stamps { .. } | ChangesQuery::Times(_) => false,
+        }
+    }
+
+    /// The caller has checked that the user may ask.
+    pub(crate) fn answer(&self, state: &State, principal: Principal<'_>) -> ChangesAnswer {
+        match self {
+            ChangesQuery::Stamps { key, range_end, changes, .. } => {
+                let range = KeyRange::new(key.clone(), range_end.clone());
+                let hides_authors = state.auth.check_admin(principal.user).is_err();
+                let answer = |(key, revision): &(Bytes, Revision)| {
+                    if !range.contains(key) {
+                        return Err(NoStamp::NoSuchChange);
+                    }
+                    let Stamp { unix_ms, author } = stamp_of(state, key, *revision)?;
+                    Ok(ShownStamp { unix_ms, author: if hides_authors { None } else { Some(author) } })
+                };
+                ChangesAnswer::Stamps {
+                    stamps: changes.iter().take(ASKED_MAX).map(answer).collect(),
+                    hides_authors,
+                }
+            }
+            ChangesQuery::Times(revisions) => {
+                let time_of = |revision: &Revision| Some(state.kv.stamps.of_revision(*revision)?.unix_ms);
+                ChangesAnswer::Times(revisions.iter().take(ASKED_MAX).map(time_of).collect())
+            }
+            ChangesQuery::RevisionAt { unix_ms } => ChangesAnswer::RevisionAt(TimeInLog::of(state, *unix_ms)),
+            ChangesQuery::Trail { after } => ChangesAnswer::Trail(TrailPage::of(state, *after)),
+        }
+    }
+}
+
+impl TimeInLog {
+    fn of(state: &State, unix_ms: i64) -> TimeInLog {
+        let stamps = &state.kv.stamps;
+        let with_time = |revision| (revision, stamps.of_revision(revision).and_then(|stamp| stamp.unix_ms));
+        TimeInLog {
+            revision: revision_at(state, unix_ms).map(with_time),
+            now_ms: stamps.clock.now_ms(),
+            beginning: stamps.clock.beginning(),
+            compacted: Revision(state.kv.compact_revision()),
+            has_stamps: state.version >= STAMPS_SINCE,
+        }
+    }
+
+    /// Whether the answer needs no newer reading of the leader's clock. One that was ahead may have been set since.
+    pub fn is_final(&self, unix_ms: i64, true_ms: i64) -> bool {
+        let is_plausible =
+            |now_ms| unix_ms < now_ms && now_ms <= true_ms.saturating_add(CLOCK_DIFFERENCE_MS_MAX);
+        !self.has_stamps || self.now_ms.is_some_and(is_plausible)
+    }
+}
+
+impl TrailPage {
+    fn of(state: &State, after: Option<(TrailId, Position)>) -> Result<TrailPage, NoTrail> {
+        let beginning = state.kv.stamps.clock.beginning().ok_or(NoTrail::NotBegun)?;
+        let own = TrailId {
+            began_ms: beginning.unix_ms.cast_unsigned(),
+            history: state.seen.epoch(HistoryId::FOUNDER),
+        };
+
+        let (earlier, position) = after.unwrap_or((own, Position::FIRST));
+        if earlier != own || !position.is_within(state) {
+            return Err(NoTrail::ForeignPosition);
+        }
+        Ok(TrailPage { trail: own, entries: trail(state, position) })
+    }
+}
 
 /// Why a change has no stamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,11 +191,6 @@ pub fn stamp_of(state: &State, key: &[u8], revision: Revision) -> Result<Stamp, 
         return Err(NoStamp::NoSuchChange);
     }
     state.kv.stamps.of_revision(revision).ok_or(NoStamp::NotRecorded)
-}
-
-/// The stamp of a revision, if this member still has it. Before the compact revision, that differs between members.
-pub fn stamp_of_revision(state: &State, revision: Revision) -> Option<Stamp> {
-    state.kv.stamps.of_revision(revision)
 }
 
 /// The last revision at or before a time.

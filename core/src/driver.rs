@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::base::{Instant, Lsn};
-use crate::boundary::{Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
+use crate::boundary::{Effect, Effects, Input, Note};
 use crate::checkpoint::files::checkpoint_file;
 use crate::checkpoint::{CheckpointStep, Checkpoints, Scrub};
 use crate::disk::DiskOp;
@@ -16,7 +16,6 @@ use crate::members::Bootstrap;
 use crate::node::{Boot, Config, Node, Start};
 use crate::options::Options;
 use crate::recover::{self, EarlierRuns, Listed, ReadWith, Recovered};
-use crate::sizes::Sizes;
 use crate::wal::scrub::LogScrub;
 use crate::wal::{Layout, LayoutConfig, Watermark, watermark};
 
@@ -47,8 +46,6 @@ pub struct Setup {
     pub config: Config,
     /// The ledger is read from the disk.
     pub options: Options,
-    /// The sizes of batches, and the floors of budgets.
-    pub sizes: Sizes,
     /// The sizes of the log's files.
     pub layout: LayoutConfig,
     /// The cluster that it founds if its directory is empty. `None`: it joins one.
@@ -67,7 +64,6 @@ impl Setup {
         Setup {
             config: Config::new(&bootstrap).expect("the member is one of the founders"),
             options: Options::default(),
-            sizes: Sizes::default(),
             layout: Setup::LAYOUT,
             bootstrap: Some(bootstrap),
             is_forced: false,
@@ -96,8 +92,6 @@ pub struct Driver {
     pub inputs: Vec<Input>,
     /// Of the last turn. The caller performs messages, replies and events.
     pub effects: Effects,
-    /// Of the last turn.
-    pub outputs: Vec<FurtherOutput>,
     /// Whether a server would accept clients.
     pub is_serving: bool,
     /// The last append that has been flushed.
@@ -144,16 +138,13 @@ impl Driver {
 
         let config = Config { identity, ..setup.config.clone() };
         let options = Options { ledger: disk.read_whole(ledger::FILE), ..setup.options.clone() };
-        let mut node =
-            Node::open_with(config, &options, boot, seed, now).map_err(|error| error.to_string())?;
+        let node = Node::open_with(config, &options, boot, seed, now).map_err(|error| error.to_string())?;
         node.check_owner().map_err(|loss| loss.to_string())?;
-        node.set_sizes(setup.sizes);
 
         Ok(Driver {
             node,
             inputs: Vec::new(),
             effects: Effects { list: Vec::new(), wake_at: Some(now) },
-            outputs: Vec::new(),
             is_serving: false,
             flushed: None,
             layout,
@@ -194,30 +185,6 @@ impl Driver {
         let effects = std::mem::take(&mut self.effects.list);
         effects.iter().for_each(|effect| self.perform(disk, effect));
         self.effects.list = effects;
-
-        self.outputs.clear();
-        while let Some(output) = self.node.next_output() {
-            match output {
-                FurtherOutput::StoreLedger(ref contents) => {
-                    assert!(
-                        self.ledger.replace(contents.clone()).is_none(),
-                        "one ledger is written at a time"
-                    );
-                }
-                FurtherOutput::ReadCheckpoint { index, offset, len } => {
-                    let bytes = disk.read_part(&checkpoint_file(index), offset, len);
-                    self.pass(FurtherInput::CheckpointRead(bytes));
-                }
-                _ => {}
-            }
-            self.outputs.push(output);
-        }
-    }
-
-    /// Passes an optional input, and makes a turn due.
-    pub fn pass(&mut self, input: FurtherInput) {
-        self.node.pass(input);
-        self.effects.wake_at = Some(Instant(0));
     }
 
     fn perform(&mut self, disk: &mut impl Disk, effect: &Effect) {
@@ -237,6 +204,13 @@ impl Driver {
             Effect::Reclaim { through } => disk.perform(self.layout.reclaim(through)),
             Effect::Checkpoint(ref step) => {
                 assert!(self.checkpoint_step.replace(step.clone()).is_none(), "there is one step at a time");
+            }
+            Effect::ReadCheckpoint { index, offset, len } => {
+                let bytes = disk.read_part(&checkpoint_file(index), offset, len);
+                self.inputs.push(Input::CheckpointRead(bytes.unwrap_or_default()));
+            }
+            Effect::StoreLedger(ref contents) => {
+                assert!(self.ledger.replace(contents.clone()).is_none(), "one ledger is written at a time");
             }
             Effect::HashPassword { job, ref password } => {
                 self.inputs.push(Input::PasswordHashed { job, hash: password.clone() });
@@ -278,7 +252,7 @@ impl Driver {
     pub fn store_ledger(&mut self, disk: &mut impl Disk) {
         if let Some(contents) = self.ledger.take() {
             disk.perform(ledger::plan(contents));
-            self.pass(FurtherInput::LedgerStored);
+            self.inputs.push(Input::LedgerStored);
         }
     }
 
@@ -333,7 +307,7 @@ impl Driver {
 
         let damaged = result.err()?;
         let through = self.layout.on_damaged(&damaged)?;
-        self.pass(FurtherInput::DamagedLog(through));
+        self.inputs.push(Input::DamagedLog(through));
         Some(damaged.to_string())
     }
 
@@ -350,7 +324,7 @@ impl Driver {
 
         let damaged = result.err()?;
         self.checkpoints.on_damaged(damaged.index);
-        self.pass(FurtherInput::DamagedCheckpoint(damaged.index));
+        self.inputs.push(Input::DamagedCheckpoint(damaged.index));
         Some(damaged.to_string())
     }
 
@@ -369,8 +343,8 @@ impl Driver {
         let to_self = send(&other.node, &self.node);
         let is_accepted = other.node.judge(&to_other).and(self.node.judge(&to_self)).is_ok();
 
-        other.pass(FurtherInput::Introduced(Box::new(to_other)));
-        self.pass(FurtherInput::Introduced(Box::new(to_self)));
+        other.inputs.push(Input::Introduced(Box::new(to_other)));
+        self.inputs.push(Input::Introduced(Box::new(to_self)));
         is_accepted
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! 1. When it is open, both sides send [`Node::introduction`](crate::Node::introduction).
 //! 2. Each side calls [`Node::judge`](crate::Node::judge), and then passes
-//!    [`FurtherInput::Introduced`](crate::FurtherInput::Introduced), whatever the result.
+//!    [`Input::Introduced`](crate::Input::Introduced), whatever the result.
 //! 3. Messages follow only if neither side has an [`Objection`].
 //!
 //! It repeats the exchange about once a second. A member that runs etcd is accepted without one.

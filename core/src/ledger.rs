@@ -54,7 +54,7 @@ pub(crate) struct Skip {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
     pub(crate) cause: Cause,
-    /// Identifies the doubt in [`FurtherInput::LossAccepted`](crate::FurtherInput::LossAccepted).
+    /// Identifies the doubt in [`Input::LossAccepted`](crate::Input::LossAccepted).
     pub id: u64,
     /// What the member waits for and why, in a sentence for the operator.
     pub explanation: String,

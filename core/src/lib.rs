@@ -16,7 +16,7 @@
 //! ```
 //! use holdfast_core::request::PutRequest;
 //! use holdfast_core::{Boot, Bootstrap, Config, Credentials, Effect, Effects, Input, Instant, Node};
-//! use holdfast_core::{FurtherInput, FurtherOutput, Options, Request, Response, Start, WaiterId};
+//! use holdfast_core::{Options, Request, Response, Start, WaiterId};
 //!
 //! let members = vec![("n1".into(), vec!["http://localhost:2380".into()])];
 //! let bootstrap = Bootstrap { name: "n1".into(), members, token: "example".into() };
@@ -28,7 +28,7 @@
 //!
 //! let put = PutRequest { key: "greeting".into(), value: "hello".into(), ..PutRequest::default() };
 //! let request = Request::Put(put);
-//! let mut inputs = vec![Input::Client { waiter: WaiterId(1), credentials: Credentials::None, request }];
+//! let mut inputs = vec![Input::client(WaiterId(1), Credentials::None, request)];
 //! let mut effects = Effects::default();
 //! let mut reply = None;
 //! while reply.is_none() {
@@ -38,14 +38,10 @@
 //!     for effect in effects.list.drain(..) {
 //!         match effect {
 //!             Effect::Append { through, .. } => inputs.push(Input::Persisted { through }),
+//!             Effect::StoreLedger(_) => inputs.push(Input::LedgerStored),
 //!             Effect::Reply { result, .. } => reply = Some(result),
-//!             Effect::Halt { why } => panic!("{why}"),
+//!             Effect::Halt(why) => panic!("{why}"),
 //!             _ => {}
-//!         }
-//!     }
-//!     while let Some(output) = node.next_output() {
-//!         if let FurtherOutput::StoreLedger(_) = output {
-//!             node.pass(FurtherInput::LedgerStored);
 //!         }
 //!     }
 //! }
@@ -65,13 +61,13 @@
 #[doc(inline)]
 pub use admit::AdmitConfig;
 pub use base::{Instant, WaiterId};
-pub use boundary::{Effect, Effects, FurtherInput, FurtherOutput, Input, Limits};
+pub use boundary::{Effect, Effects, Input, Limits};
 #[doc(inline)]
 pub use check::RequestLimits;
 #[doc(inline)]
 pub use members::Bootstrap;
 pub use node::{Boot, Config, Node, Start};
-pub use options::Options;
+pub use options::{Options, TestOptions};
 pub use request::{Credentials, Request, Response};
 #[doc(inline)]
 pub use stamp::ClientAddress;

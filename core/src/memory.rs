@@ -238,7 +238,6 @@ pub struct MemoryAccount {
 
 /// The memory outside of the node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProgramMemory {
     /// The connections of clients, and their open calls and streams.
     pub connection_bytes: u64,

@@ -3,12 +3,10 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use std::collections::VecDeque;
-
-use crate::base::{Instant, MemberId};
-use crate::boundary::{Effect, Effects, FurtherOutput, Input};
+use crate::base::{Instant, Lsn, MemberId};
+use crate::boundary::{Effect, Effects, Input};
 use crate::peer::PeerMessage;
-use crate::raft::Consensus;
+use crate::raft::{Consensus, Evidence};
 use crate::request::{Credentials, Secret};
 use crate::sizes::Sizes;
 use crate::state::State;
@@ -17,10 +15,12 @@ use crate::watch::WatchHub;
 use crate::work::{self, TurnWork};
 use auto_compaction::AutoCompactor;
 use checkpointing::Checkpointing;
+use clients::Sender;
 use cluster::ClusterView;
 use etcd_move::EtcdMove;
 use integrity::Integrity;
 use lead::Leadership;
+use log_repair::LogRepair;
 use pending::Event;
 use proposals::Proposals;
 use publish::Phase;
@@ -40,7 +40,6 @@ mod decoding;
 mod disk_race;
 mod etcd_move;
 mod figures;
-mod further;
 mod holdings;
 mod incoming;
 mod integrity;
@@ -97,7 +96,7 @@ pub struct Node {
     requests: Requests,
     watch: WatchHub,
     checkpoint: Checkpointing,
-    log_repair: Option<log_repair::LogRepair>,
+    log_repair: Option<LogRepair>,
     trust: Trust,
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
@@ -105,8 +104,6 @@ pub struct Node {
     memory: memory::Memory,
     prefix_quotas: prefix_quotas::PrefixQuotas,
     relief: Option<relief::Relief>,
-    /// Of the last turn, until the program takes them.
-    outputs: VecDeque<FurtherOutput>,
 }
 
 impl Node {
@@ -115,7 +112,6 @@ impl Node {
     pub fn step(&mut self, now: Instant, inputs: &mut Vec<Input>, effects: &mut Effects) {
         effects.list.clear();
         effects.wake_at = None;
-        self.outputs.clear();
         if self.phase == Phase::Halted {
             return inputs.clear();
         }
@@ -123,12 +119,12 @@ impl Node {
         turn.sizes = self.sizes;
         self.work = TurnWork::default();
         self.divide_memory(now);
-        self.requests.proposals.stamper.begin_turn(now, &self.machine.state);
+        self.requests.proposals.begin_turn(now, &self.machine.state, inputs);
         self.requests.proposals.follow_shortened_log(self.consensus.last_index());
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
-        // 2. Act on what other members know of this one, install a snapshot that has been read, and pass each input to
-        //    the part that it concerns, in order.
+        // 2. Judge this member's data, install a snapshot that has been read, and pass each input to the part that it
+        //    concerns, in order.
         self.review_trust(turn);
         if self.checkpoint.is_loading() {
             self.install(turn);
@@ -174,7 +170,6 @@ impl Node {
             //     disk.
             self.emit(turn);
         }
-        self.collect_outputs(turn.effects);
         if turn.is_halted {
             self.phase = Phase::Halted;
         } else if self.has_work() {
@@ -224,14 +219,33 @@ impl Node {
             self.requests.drop_abandoned(turn);
         }
         match input {
-            Input::Client { waiter, credentials, request } => {
-                self.on_client(turn, waiter, &credentials, request);
+            Input::Client { waiter, credentials, address, request } => {
+                self.on_client(turn, Sender { waiter, credentials, address }, request);
             }
             Input::Abandon { waiter } if self.holds_response(waiter) => {
                 self.requests.reads.jobs.release(waiter)
             }
             Input::Abandon { waiter } => turn.abandoned.push(waiter),
             Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
+
+            Input::Peer { from, message } => {
+                self.log_proposals(turn);
+                self.on_peer(turn, from, message);
+            }
+            Input::Introduced(other) => self.on_introduced(turn, *other),
+            Input::MistakenForAnother(other) => self.on_mistaken_for_another(turn, *other),
+            Input::Unreachable { member } => self.on_unreachable(turn, member),
+            Input::PeerEnded(member) => self.consensus.on_ended(member, Evidence::ClosedPort),
+            Input::PeerDisconnected(member) => self.consensus.on_ended(member, Evidence::NoAnswer),
+            Input::RoundTrip { longest_ns } => self.consensus.on_round_trip(longest_ns),
+            Input::ComparedWithEtcd(difference) => self.etcd_move.difference = difference,
+
+            Input::Persisted { through } => self.on_persisted(turn, through),
+            Input::Checkpointed { ok } => self.checkpoint.on_step(turn, ok, &mut self.consensus),
+            Input::CheckpointRead(bytes) => {
+                self.checkpoint.incoming().expect("a snapshot is being read").on_read(bytes);
+            }
+            Input::LedgerStored => self.on_ledger_stored(turn),
             Input::PasswordHashed { job, hash } => {
                 let (caller, command) = self.requests.authentication.on_password_hashed(job, hash);
                 let counter = self.requests.proposals.next_counter();
@@ -244,21 +258,20 @@ impl Node {
                     self.requests.propose(turn, view, caller, command);
                 }
             }
-            Input::Persisted { through } => {
-                self.log_proposals(turn);
-                let was_booted = self.consensus.is_booted();
-                self.consensus.on_persisted(through);
-                if !was_booted && self.consensus.is_booted() {
-                    self.start_serving(turn);
-                }
-                self.install(turn);
+
+            Input::DamagedCheckpoint(index) => self.checkpoint.on_damaged(index),
+            Input::DamagedLog(through) => {
+                self.log_repair = Some(LogRepair::new(through, self.consensus.last_index()));
             }
-            Input::Checkpointed { ok } => self.checkpoint.on_step(turn, ok, &mut self.consensus),
-            Input::Peer { from, message } => {
-                self.log_proposals(turn);
-                self.on_peer(turn, from, message);
+            Input::ProgramMemory(program) => {
+                self.memory.program = program;
+                self.divide_memory(turn.now);
             }
-            Input::Unreachable { member } => self.on_unreachable(turn, member),
+            Input::PrefixQuotas(rules) => self.prefix_quotas.rules = Some(rules),
+            Input::LossAccepted(doubt) => self.on_loss_accepted(turn, doubt),
+
+            // `begin_turn` has read it.
+            Input::WallClock(_) => {}
             Input::Recalled { moments } => {
                 if let Some(compactor) = &mut self.auto_compactor {
                     compactor.recall(turn.now, &moments);
@@ -266,6 +279,16 @@ impl Node {
             }
             Input::Tick => self.on_tick(turn),
         }
+    }
+
+    fn on_persisted(&mut self, turn: &mut Turn<'_>, through: Lsn) {
+        self.log_proposals(turn);
+        let was_booted = self.consensus.is_booted();
+        self.consensus.on_persisted(through);
+        if !was_booted && self.consensus.is_booted() {
+            self.start_serving(turn);
+        }
+        self.install(turn);
     }
 
     /// Runs the timers of all parts, once in each heartbeat interval.
@@ -281,7 +304,7 @@ impl Node {
         self.continue_handover(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
-        self.report_holders(turn.now);
+        self.report_holders(turn);
         self.watch.resume_waiting();
         self.requests.expire(turn, &View::new(&self.config, &self.machine, &self.consensus), &self.cluster);
         self.transfer_from_stalled_disk(turn);
@@ -297,7 +320,7 @@ impl Node {
             compactor.tick(turn, view, &mut self.requests.proposals);
         }
         if let Some(relief) = &mut self.relief {
-            self.outputs.extend(relief.tick(turn, view, &mut self.requests.proposals));
+            relief.tick(turn, view, &mut self.requests.proposals);
         }
         self.halt_if_removed(turn);
     }
@@ -395,17 +418,6 @@ impl Node {
             || self.checkpoint.has_work()
             || leadership.is_some_and(|leadership| leadership.deadlines.wants_reset())
             || (leadership.is_some() && self.requests.proposals.has_queued(may_change))
-    }
-
-    /// Replaces the default sizes, for tests. Call it before the first turn. No size may be 0.
-    #[doc(hidden)]
-    pub fn set_sizes(&mut self, mut sizes: Sizes) {
-        assert!(sizes.each_mut().all(|(_, size)| *size > 0), "work is done in batches that are not empty");
-        self.sizes = sizes;
-        self.consensus.set_sizes(&sizes);
-        self.machine.hashes.sizes = sizes;
-        self.requests.reads.jobs.sizes = sizes;
-        self.watch.sizes = sizes;
     }
 
     /// Asserts what must hold between two turns, in each part and between them. It walks over open requests and

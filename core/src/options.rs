@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::boundary::{FurtherInput, PastSize};
+use crate::boundary::PastSize;
 use crate::quotas::QuotaRules;
+use crate::sizes::Sizes;
 
 /// What a node does beyond [`Config`](crate::Config), for [`Node::open_with`](crate::Node::open_with).
 ///
@@ -13,11 +14,11 @@ use crate::quotas::QuotaRules;
 /// describe. A program that wants none of these duties begins with [`Options::minimal`] instead.
 ///
 /// ```
-/// let mut options = holdfast_core::Options::default();
-/// options.memory_limit_bytes = Some(1 << 30);
+/// use holdfast_core::Options;
+///
+/// let options = Options { memory_limit_bytes: Some(1 << 30), ..Options::default() };
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Options {
     /// The memory that the process may have. The node refuses the writes, watchers and responses that would not fit,
     /// see [`memory`](crate::memory). Default: no limit, since only the program can find it out.
@@ -26,8 +27,7 @@ pub struct Options {
     /// The memory for large responses. Requests wait for it, and are refused if their queue does not move for as long
     /// as a request may take. Default: 512 MiB.
     ///
-    /// After [`ResponseHeld`](crate::FurtherOutput::ResponseHeld), the program passes
-    /// [`Input::Abandon`](crate::Input::Abandon) when it has sent that response.
+    /// The program completes each [`Reply`](crate::Effect::Reply) that `is_held`.
     pub response_budget_bytes: Option<u64>,
 
     /// The memory for the watch events whose [credit](crate::boundary::StreamOp::Credit) has not been returned. When
@@ -44,7 +44,7 @@ pub struct Options {
 
     /// The node does not hold two states when it receives a snapshot, but reads it back from its file. Default: true.
     ///
-    /// The program responds to [`ReadCheckpoint`](crate::FurtherOutput::ReadCheckpoint).
+    /// The program performs [`ReadCheckpoint`](crate::Effect::ReadCheckpoint).
     pub reads_checkpoints: bool,
 
     /// The size of the database that [`Node::gauges`](crate::Node::gauges) had at the end of the previous run. It is
@@ -59,33 +59,46 @@ pub struct Options {
     pub orders_elections: bool,
 
     /// For ordered elections: the longest round trip to another member, or 0 if none is known.
-    /// [`FurtherInput::OrderedElections`] changes it later.
+    /// [`Input::RoundTrip`](crate::Input::RoundTrip) changes it later.
     pub round_trip_ns: u64,
 
     /// The node checks whether a member has forgotten anything, instead of trusting all disks. Default: true.
     ///
-    /// The program performs [`StoreLedger`](crate::FurtherOutput::StoreLedger), passes that file as `ledger` at the
+    /// The program performs [`StoreLedger`](crate::Effect::StoreLedger), passes that file as `ledger` at the
     /// next start, and exchanges [`introduction`](crate::introduction)s on each connection to another member.
     pub keeps_ledger: bool,
 
     /// With `keeps_ledger`: the contents of the [`ledger`](crate::ledger), if that file exists.
     pub ledger: Option<Bytes>,
 
+    /// With `keeps_ledger`: the [`Doubt`](crate::ledger::Doubt) that an operator has given up before this start.
+    pub accepted_loss: Option<u64>,
+
     /// With `keeps_ledger`: the time within which running members connect to one that has started. If its data has no
     /// other voter, the member waits this long before it leads. It is rounded up to whole ticks. Default: a second.
     pub objection_wait_ns: u64,
 
-    /// The node returns [`LeaseEnded`](crate::FurtherOutput::LeaseEnded). Default: true.
+    /// The node returns [`LeaseEnded`](crate::boundary::Note::LeaseEnded). Default: true.
     pub reports_ended_leases: bool,
 
-    /// The node returns `FurtherOutput::EntryApplied`. Default: true.
-    #[doc(hidden)]
+    /// The node returns [`EntryApplied`](crate::boundary::Note::EntryApplied). Default: true.
     pub reports_applied_entries: bool,
 
-    /// For scenarios of the simulator: the node waits only if it has evidence of a loss. A recording does not contain
-    /// this option.
     #[doc(hidden)]
+    pub testing: TestOptions,
+}
+
+/// The options that only tests and the simulator change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TestOptions {
+    /// The sizes of batches, and the floors of budgets. None may be 0.
+    pub sizes: Sizes,
+    /// The node waits at its start only if it has evidence of a loss.
     pub omits_cautious_start: bool,
+    /// The node logs its commands as an etcd would.
+    pub imitates_etcd: bool,
+    /// The node keeps the proposals of its last turn for `Node::new_proposals`.
+    pub records_proposals: bool,
 }
 
 impl Default for Options {
@@ -105,8 +118,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Turns every part off, as [`Node::open`](crate::Node::open) does. The program then needs only
-    /// [`Input`](crate::Input) and [`Effect`](crate::Effect).
+    /// Turns every part off.
     pub fn minimal() -> Options {
         Options {
             memory_limit_bytes: None,
@@ -120,32 +132,11 @@ impl Options {
             round_trip_ns: 0,
             keeps_ledger: false,
             ledger: None,
+            accepted_loss: None,
             objection_wait_ns: 0,
             reports_ended_leases: false,
             reports_applied_entries: false,
-            omits_cautious_start: false,
+            testing: TestOptions::default(),
         }
-    }
-
-    /// The inputs that give these options to a node before its first turn. A recording stores them in this form.
-    #[doc(hidden)]
-    pub fn inputs(&self) -> impl Iterator<Item = FurtherInput> + use<> {
-        let awaits_objections = self.keeps_ledger && self.objection_wait_ns > 0;
-        let inputs = [
-            self.memory_limit_bytes.map(FurtherInput::MemoryLimit),
-            self.response_budget_bytes.map(FurtherInput::ResponseBudget),
-            self.event_budget_bytes.map(FurtherInput::EventBudget),
-            self.free_space_retention_ns.map(|retention_ns| FurtherInput::FreeSpace { retention_ns }),
-            self.prefix_quotas.clone().map(FurtherInput::PrefixQuotas),
-            self.reads_checkpoints.then_some(FurtherInput::ReadsCheckpoints),
-            self.past_size.map(FurtherInput::PastSize),
-            self.orders_elections
-                .then_some(FurtherInput::OrderedElections { round_trip_ns: self.round_trip_ns }),
-            self.keeps_ledger.then(|| FurtherInput::Ledger(self.ledger.clone())),
-            awaits_objections.then_some(FurtherInput::AwaitObjections { wait_ns: self.objection_wait_ns }),
-            self.reports_ended_leases.then_some(FurtherInput::ReportEndedLeases),
-            self.reports_applied_entries.then_some(FurtherInput::ReportAppliedEntries),
-        ];
-        inputs.into_iter().flatten()
     }
 }

@@ -23,6 +23,7 @@ use std::collections::VecDeque;
 
 use crate::backup::HistoryRequest;
 use crate::base::{Instant, LeaseId, LogIndex, WaiterId};
+use crate::changes::ChangesQuery;
 use crate::cluster_version::ClusterVersion;
 use crate::holdings::Holdings;
 use crate::lease::Deadlines;
@@ -64,6 +65,7 @@ pub enum Query {
     Backup,
     BackupHistory(HistoryRequest),
     Auth(AuthQuery),
+    Changes(Box<ChangesQuery>),
 }
 
 /// A query with its caller.

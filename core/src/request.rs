@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 pub use crate::base::{Alarm, Header};
 use crate::base::{LeaseId, MemberId};
+use crate::changes::ChangesQuery;
 pub use crate::members::Member;
 
 /// The sort order of a range's response.
@@ -338,6 +339,8 @@ pub enum Request {
     Backup,
     /// A chunk of a backup's key history.
     BackupHistory(HistoryRequest),
+    /// A question about the times and authors of changes.
+    Changes(Box<ChangesQuery>),
     /// A request for users and roles.
     Auth(AuthRequest),
 }
@@ -349,6 +352,7 @@ impl Request {
     pub fn is_served_by_learner(&self) -> bool {
         match self {
             Request::Status | Request::Backup | Request::BackupHistory(_) => true,
+            Request::Changes(query) => !query.is_linearizable(),
             Request::Range(range) => range.serializable,
             _ => false,
         }

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::base::{Lsn, MemberId};
-use crate::boundary::FurtherOutput;
+use crate::boundary::Effect;
 use crate::introduction::Introduction;
 use crate::ledger::{Cause, Ledger, Skip};
 use crate::raft::{Consensus, Position, Restraint};
@@ -107,7 +107,7 @@ pub(crate) struct Own<'a> {
 /// What the node has to do after a review, besides following the verdict.
 pub(crate) struct Review {
     pub restraint: Restraint,
-    pub outputs: Vec<FurtherOutput>,
+    pub effects: Vec<Effect>,
 }
 
 /// A member that was accepted.
@@ -149,7 +149,7 @@ impl Trust {
         }
     }
 
-    /// Sets `Options::omits_cautious_start`, before the ledger is passed.
+    /// Sets `TestOptions::omits_cautious_start`, before the ledger is passed.
     pub fn omit_cautious_start(&mut self) {
         self.is_impatient = true;
     }
@@ -232,13 +232,13 @@ impl Trust {
         self.ledger.current.sightings.retain(|member, _| !members.is_removed(*member));
         self.review_refusals(own);
 
-        let mut review = Review { restraint: Restraint::ABSENT, outputs: Vec::new() };
+        let mut review = Review { restraint: Restraint::ABSENT, effects: Vec::new() };
         if !self.is_stopping() {
             self.verdict = self.decide(own, connected, &mut review);
         }
 
         let running_ns = self.ticks.saturating_mul(self.settings.heartbeat_ns);
-        review.outputs.extend(self.ledger.take_due(running_ns).map(FurtherOutput::StoreLedger));
+        review.effects.extend(self.ledger.take_due(running_ns).map(Effect::StoreLedger));
         review
     }
 

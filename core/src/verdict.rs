@@ -12,10 +12,8 @@ use crate::ledger::Cause;
 
 /// What a member does with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// Nothing keeps it from serving clients.
-    #[non_exhaustive]
     Serve {
         /// If this member has seen the cluster start again: the member with whose data it has continued.
         newest: Option<Named>,
@@ -30,7 +28,6 @@ pub enum Verdict {
 
 /// Why a member does not serve, and what leads on from there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grounds {
     /// What the member has found.
     pub reason: Reason,
@@ -40,7 +37,6 @@ pub struct Grounds {
 
 /// What a member has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Reason {
     /// It cannot have a leader, because these voters are absent or in doubt.
@@ -68,7 +64,6 @@ pub enum Reason {
 
 /// What a member in doubt waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Awaited {
     /// The introductions of these voters.
@@ -85,7 +80,6 @@ pub enum Awaited {
 
 /// What an operator can do. If both fields are empty, the member needs only time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NextStep {
     /// The members to start, each with its own data. That gives up nothing, so it comes first.
     pub start: Vec<Named>,
@@ -95,7 +89,6 @@ pub struct NextStep {
 
 /// A step that only an operator may take.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// Remove the members that cannot be started. The cluster has a leader.
     RemoveLost,
@@ -115,7 +108,6 @@ pub enum Remedy {
 
 /// A member, as an operator knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Named {
     /// Its id.
     pub id: MemberId,
@@ -153,7 +145,8 @@ impl Verdict {
 }
 
 impl Grounds {
-    pub(crate) fn new(reason: Reason, remedy: Remedy) -> Grounds {
+    /// Grounds for which no member has to be started first.
+    pub fn new(reason: Reason, remedy: Remedy) -> Grounds {
         Grounds { reason, next_step: NextStep { start: Vec::new(), remedy: Some(remedy) } }
     }
 }

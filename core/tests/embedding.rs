@@ -2,6 +2,7 @@
 //! unchanged.
 
 use bytes::Bytes;
+use holdfast_core::Options;
 use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
@@ -67,7 +68,9 @@ fn config() -> Config {
 impl Program {
     fn start() -> Program {
         let now = Instant(0);
-        let node = Node::open(config(), Boot::Fresh(Start::New(bootstrap())), 7, now).expect("a valid start");
+        let node =
+            Node::open_with(config(), &Options::minimal(), Boot::Fresh(Start::New(bootstrap())), 7, now)
+                .expect("a valid start");
         Program { node, now, effects: Effects::default(), replies: Vec::new() }
     }
 
@@ -80,8 +83,8 @@ impl Program {
             for effect in self.effects.list.drain(..) {
                 match effect {
                     Effect::Append { through, .. } => inputs.push(Input::Persisted { through }),
-                    Effect::Reply { waiter, result } => self.replies.push((waiter, result)),
-                    Effect::Halt { why } => panic!("the node halted: {why}"),
+                    Effect::Reply { waiter, result, .. } => self.replies.push((waiter, result)),
+                    Effect::Halt(why) => panic!("the node halted: {why}"),
                     _ => {}
                 }
             }
@@ -92,7 +95,7 @@ impl Program {
     }
 
     fn call(&mut self, waiter: u64, request: Request) -> Response {
-        self.run(Input::Client { waiter: WaiterId(waiter), credentials: Credentials::None, request });
+        self.run(Input::client(WaiterId(waiter), Credentials::None, request));
         let (replied, result) = self.replies.pop().expect("every request has a reply");
         assert_eq!(replied, WaiterId(waiter));
         result.expect("the request is valid")

@@ -8,7 +8,6 @@
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
-pub mod state_questions;
 pub mod usage;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -43,8 +42,8 @@ use crate::tokens::SignedTokens;
 /// Order: the `Call` of a waiter precedes its `Abandon`, and the `OpenStream` of a stream precedes its `Stream`s.
 #[derive(Debug)]
 pub enum Inbound {
-    /// Becomes `Input::Client`. The matching `Effect::Reply` is sent to `reply`.
-    Call { waiter: WaiterId, credentials: Credentials, request: Request, reply: Reply, origin: Origin },
+    /// Becomes `Input::Client`.
+    Call(Call),
     /// Becomes `Input::Abandon`. It is sent if the waiter has not received its reply, and for a `HeldMemory`.
     Abandon { waiter: WaiterId },
     /// Registers `out`, to which each `Effect::Deliver` of `stream` is sent. The core opens the stream only with the
@@ -57,8 +56,20 @@ pub enum Inbound {
     /// Not an input: checks that the credentials belong to a user with the role root, or that authentication is
     /// disabled.
     CheckRoot { credentials: Credentials, reply: oneshot::Sender<Result<(), Status>> },
+    /// Not an input: a request of `holdfastctl top` or `holdfastctl client` for the account of clients.
+    Usage(Box<usage::UsageRequest>),
     /// The inputs of the callers that share a `CallBatcher`, in the order in which they were sent.
     Batch(Vec<Inbound>),
+}
+
+/// A request, with the way back for its `Effect::Reply`.
+#[derive(Debug)]
+pub struct Call {
+    pub waiter: WaiterId,
+    pub credentials: Credentials,
+    pub request: Request,
+    pub reply: Reply,
+    pub origin: Origin,
 }
 
 /// The sender of a call or stream, for the journal and the report about clients.
@@ -123,8 +134,6 @@ struct Shared {
     connection_memory: ConnectionMemory,
     readers: Readers,
     host_facts: Mutex<HostFacts>,
-    usage_requests: Mutex<Vec<usage::UsageRequest>>,
-    state_questions: state_questions::StateQuestions,
 }
 
 impl CoreHandle {
@@ -155,8 +164,6 @@ impl CoreHandle {
             connection_memory,
             readers: Readers::default(),
             host_facts: Mutex::default(),
-            usage_requests: Mutex::default(),
-            state_questions: Default::default(),
         };
         (
             CoreHandle {
@@ -274,7 +281,7 @@ impl CoreHandle {
         let mut reply = Reply::new(reply, self.batcher.clone());
         reply.span = spans::requests::begin(&request);
         let credentials = self.verify_token(credentials);
-        self.send(Inbound::Call { waiter, credentials, request, reply, origin }).ok();
+        self.send(Inbound::Call(Call { waiter, credentials, request, reply, origin })).ok();
         (waiter, response)
     }
 
@@ -305,7 +312,7 @@ impl CoreHandle {
         let reply = Reply::new(oneshot::channel().0, None);
         let credentials = self.verify_token(credentials);
         let waiter = WaiterId(self.next_id());
-        Inbound::Call { waiter, credentials, request, reply, origin: self.origin }
+        Inbound::Call(Call { waiter, credentials, request, reply, origin: self.origin })
     }
 
     /// Like `call`, for requests of the member itself. They have the permissions of root, even if there is no such

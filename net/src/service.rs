@@ -45,6 +45,7 @@ pub use election::ElectionService;
 pub use health::HealthService;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
+use holdfast_core::changes::{ChangesAnswer, ChangesQuery};
 use holdfast_core::request as core;
 pub use journal::JournalService;
 pub use kv::KvService;
@@ -164,13 +165,20 @@ async fn check_root(
     Ok(header)
 }
 
-/// Reads the state of this member between two turns. The caller has checked the rights.
-async fn read_state<T: Send + 'static>(
+/// Asks the node about the times and authors of changes.
+async fn ask_about_changes(
     core_handle: &CoreHandle,
-    read: impl FnOnce(&holdfast_core::state::State) -> T + Send + 'static,
-) -> Result<T, Status> {
-    let result = core_handle.read_state(read).await;
-    result.ok_or_else(|| Status::unavailable("holdfast: this member is loading a snapshot, or has stopped"))
+    metadata: &MetadataMap,
+    extensions: &Extensions,
+    query: ChangesQuery,
+) -> Result<(ResponseHeader, ChangesAnswer), Status> {
+    let request = core::Request::Changes(Box::new(query));
+    match call_core(core_handle, metadata, extensions, request).await? {
+        core::Response::Changes { header, answer } => {
+            Ok((convert::header(core_handle.identity(), header), *answer))
+        }
+        other => mismatched("Changes", &other),
+    }
 }
 
 /// The sender of a request. The port adds its address as an extension.

@@ -97,6 +97,8 @@ impl Kind for Request {
                 f.field("from_revision", INTEGER, &mut request.from.0)?;
                 f.field("from_change", COUNT, &mut request.from.1)
             }
+            // No kind of step makes this request.
+            Request::Changes(_) => Ok(()),
             Request::Auth(request) => f.tagged("call", request),
             Request::LeaseLeases
             | Request::Hash

@@ -31,7 +31,7 @@ trait Variant {
 variants! {
     Request: Range Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases
         MemberList MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader HandOver AlarmList AlarmSet Status Hash
-        HashKv Defragment Downgrade Backup BackupHistory Auth;
+        HashKv Defragment Downgrade Backup BackupHistory Changes Auth;
     AuthRequest: Enable Disable Status Authenticate UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission;
     Action: Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseExpire LeaseCheckpoint Alarm Publish StateVersionSet
@@ -80,8 +80,8 @@ impl Coverage {
         self.0.extend(&other.0);
     }
 
-    /// The kinds that have not occurred.
+    /// The kinds that have not occurred. Questions about changes belong to the small world `stamps`.
     pub fn missing(&self) -> Vec<&'static str> {
-        ALL.iter().copied().filter(|name| !self.0.contains(name)).collect()
+        ALL.iter().copied().filter(|name| !self.0.contains(name) && *name != "Request::Changes").collect()
     }
 }

@@ -81,7 +81,7 @@ impl Trace {
                 self.fold(through.0);
                 self.fold_bytes(frames);
             }
-            Effect::Reply { waiter, result } => {
+            Effect::Reply { waiter, result, .. } => {
                 self.fold(2);
                 self.fold(waiter.0);
                 self.result(result);
@@ -112,11 +112,16 @@ impl Trace {
                 self.fold_bytes(&password.0);
                 self.fold_bytes(&hash.0);
             }
-            Effect::Connect { .. } | Effect::Disconnect { .. } => self.fold_debug(effect),
+            Effect::StoreLedger(contents) => self.fold_bytes(contents),
+            Effect::Note(Note::EntryApplied(entry)) => self.fold(entry.index.0),
+            Effect::Connect { .. }
+            | Effect::Disconnect { .. }
+            | Effect::Evict(_)
+            | Effect::ReadCheckpoint { .. } => self.fold_debug(effect),
             Effect::Note(note) => self.note(note),
-            Effect::Halt { why } => {
+            Effect::Halt(why) => {
                 self.fold(7);
-                self.fold_bytes(why.as_bytes());
+                self.fold_bytes(why.to_string().as_bytes());
             }
         }
     }

@@ -26,7 +26,6 @@ pub(crate) mod machines;
 mod majority;
 mod messages;
 mod network;
-mod outputs;
 pub mod recorded_plan;
 mod recovery;
 mod releases;
@@ -35,7 +34,7 @@ mod script;
 mod strikes;
 mod turn;
 mod views;
-mod wipes;
+pub mod wipes;
 
 use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};

@@ -325,9 +325,7 @@ fn lead(
         driver.take_turn(disk, Instant(tick * tick_ns), true);
         driver.finish_writes(disk);
 
-        if let Some(Effect::Halt { why }) =
-            driver.effects.list.iter().find(|it| matches!(it, Effect::Halt { .. }))
-        {
+        if let Some(Effect::Halt(why)) = driver.effects.list.iter().find(|it| matches!(it, Effect::Halt(_))) {
             return Err(format!("the node stops: {why}"));
         }
     }

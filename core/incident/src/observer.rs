@@ -12,8 +12,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use holdfast_core::base::{Instant, WaiterId};
-use holdfast_core::boundary::{Effect, FurtherOutput, Input, Note};
+use holdfast_core::base::{Instant, MemberId, WaiterId};
+use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::{Node, Request, Response};
 use raft::eraftpb::{Message, MessageType};
@@ -217,7 +217,7 @@ impl Observer {
         self.now_ms = ms(now);
         for input in inputs {
             match input {
-                Input::Client { waiter, credentials, request } => match request {
+                Input::Client { waiter, credentials, request, .. } => match request {
                     Request::LeaseKeepAlive { id } => {
                         let late =
                             self.holders.on_request(node, *id, self.now_ms, address_of(*waiter), credentials);
@@ -268,7 +268,7 @@ impl Observer {
     ) {
         for effect in effects {
             match effect {
-                Effect::Reply { waiter, result: Ok(Response::LeaseGrant { id, .. }) } => {
+                Effect::Reply { waiter, result: Ok(Response::LeaseGrant { id, .. }), .. } => {
                     self.holders.on_grant(node, *id, self.now_ms, address_of(*waiter));
                 }
                 Effect::Reply { result: Ok(Response::LeaseKeepAlive { id, ttl: 1.., .. }), .. } => {
@@ -350,54 +350,36 @@ impl Observer {
                 Event::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
             }
             Note::Removed => Event::Removed,
+            Note::LeaderEnded(MemberId(member)) => {
+                self.record_silence(member);
+                Event::LeaderEnded { member }
+            }
+            Note::LeaderDisconnected(MemberId(member)) => {
+                self.record_silence(member);
+                Event::LeaderDisconnected { member }
+            }
+            Note::SlowDisk { .. } => return self.election.has_slow_disk = true,
+            Note::LeaseEnded(ref lease) => {
+                self.is_due |= lease.has_expired;
+                let now_ms = self.now_ms;
+                return self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
+            }
+            Note::Doubting(ref why) => Event::Doubting { why: why.clone() },
+            Note::DoubtEnded { is_proved } => Event::DoubtEnded { is_proved },
+            Note::LogRepaired => Event::LogRepaired,
             _ => return,
         };
         self.record(event);
     }
 
-    /// Call it for each further output of a turn, after `after_turn`.
-    pub fn on_output(&mut self, output: &FurtherOutput) {
-        match output {
-            FurtherOutput::LeaderEnded(leader) => {
-                self.on_leader_gone(leader.0, Event::LeaderEnded { member: leader.0 })
-            }
-            FurtherOutput::LeaderDisconnected(leader) => {
-                self.on_leader_gone(leader.0, Event::LeaderDisconnected { member: leader.0 })
-            }
-            FurtherOutput::SlowDisk { .. } => self.on_slow_disk(),
-            FurtherOutput::LeaseEnded(lease) => {
-                self.is_due |= lease.has_expired;
-                let now_ms = self.now_ms;
-                self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
-            }
-            FurtherOutput::Doubting(why) => self.record(Event::Doubting { why: why.clone() }),
-            &FurtherOutput::DoubtEnded { is_proved, .. } => self.record(Event::DoubtEnded { is_proved }),
-            FurtherOutput::LogRepaired => self.record(Event::LogRepaired),
-            _ => {}
-        }
-    }
-
-    /// The handover may already be among the events of this turn.
-    fn on_slow_disk(&mut self) {
-        let recorded = self.events.iter_mut().rev().find_map(|(at_ms, event)| match event {
-            Event::HandedOver { reason, .. } if *at_ms == self.now_ms => Some(reason),
-            _ => None,
-        });
-        match recorded {
-            Some(reason) => *reason = HandOverReason::SlowDisk,
-            None => self.election.has_slow_disk = true,
-        }
-    }
-
-    /// The silence is recorded at once, since the leader may be back before it has become long.
-    fn on_leader_gone(&mut self, member: Id, event: Event) {
+    /// The silence of a leader that has gone is recorded at once, since it may be back before it has become long.
+    fn record_silence(&mut self, member: Id) {
         if let Some(Link { next_message, .. }) = self.links.get_mut(&member)
             && next_message.becomes_long(0)
         {
             let ms = self.now_ms - next_message.since_ms;
             self.record(Event::Silent { member, ms });
         }
-        self.record(event);
     }
 
     /// A connection to a member has failed for a reason, or is established (`None`).

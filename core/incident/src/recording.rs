@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_core::base::Instant;
 use holdfast_core::codec::Encoder;
 use holdfast_core::recover::Listed;
-use holdfast_core::{Boot, Bootstrap, Config, Effect, FurtherInput, Input, Limits, Node, Options, Start};
+use holdfast_core::{Boot, Bootstrap, Config, Effect, Input, Limits, Node, Options, Start};
 
 use codec::Codec;
 pub use replay::{Ending, Replay, ReplayError};
@@ -27,7 +27,6 @@ const FRAME_HEADER_BYTES: usize = 8;
 /// The first byte of each kind of record.
 const OPENING: u8 = 1;
 const CHUNK: u8 = 2;
-const FURTHER_INPUT: u8 = 3;
 const INPUTS: u8 = 4;
 const DIGEST: u8 = 5;
 const FULL: u8 = 6;
@@ -45,7 +44,6 @@ pub struct Opening {
     pub bootstrap: Option<Bootstrap>,
     pub forces_new_cluster: bool,
     pub seed: u64,
-    /// A recording stores them as its first further inputs, so they are minimal in an opening that was read from one.
     pub options: Options,
 }
 
@@ -117,10 +115,6 @@ impl Recorder {
                 e.str(path).u64(offset).bytes(&bytes[..=last]);
             });
         }
-    }
-
-    pub fn further_input(&mut self, input: &FurtherInput) {
-        self.record(FURTHER_INPUT, |e| input.put(e));
     }
 
     /// Call it before each turn.

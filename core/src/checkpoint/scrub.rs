@@ -26,7 +26,7 @@ struct File {
 }
 
 /// A checkpoint from which the member could not start. The program passes its index to `Checkpoints::on_damaged` and to
-/// the node as `FurtherInput::DamagedCheckpoint`.
+/// the node as `Input::DamagedCheckpoint`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DamagedCheckpoint<E> {
     /// The last entry that the checkpoint contains.

@@ -115,7 +115,7 @@ impl<W> Account<W> {
         largest.map_or(0, |client| client.held_bytes).max(self.leaving_bytes())
     }
 
-    /// The node has reported `FurtherOutput::MemoryWanted`. Only clients that hold more than is wanted give way.
+    /// The node has reported `Eviction::MemoryWanted`. Only clients that hold more than is wanted give way.
     pub fn make_room(&mut self, wanted_bytes: u64) {
         let excess_bytes = (self.staying_bytes() + wanted_bytes).saturating_sub(self.share.bytes_max);
         let rivals = self.rivals();

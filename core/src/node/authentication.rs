@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Turn;
-use super::proposals::ClientCommand;
+use super::proposals::{ClientCommand, Proposer};
 use crate::admit::{Admitted, needs_quorum};
 use crate::auth::{Auth, AuthEvent, Tokens, token_index, token_prefix};
 use crate::base::{Instant, LogIndex, StreamId, Term, WaiterId};
@@ -35,7 +35,7 @@ pub(super) struct Authentication {
 enum Job {
     Login(Login),
     Barrier(Barrier),
-    Change { waiter: WaiterId, identity: Option<Identity>, change: AuthChange },
+    Change { waiter: WaiterId, author: Proposer, change: AuthChange },
 }
 
 /// Why an input waits until this member has applied everything that was committed when the input arrived.
@@ -150,7 +150,7 @@ impl Authentication {
     /// this member has missed `auth enable`, or the token is from before a restore and its entry never comes. Returns
     /// the job of a barrier, after which the state shows which is true.
     pub fn catch_up(&mut self, input: &Input, state: &State) -> Option<u64> {
-        let Input::Client { waiter, credentials: Credentials::Token(token), request } = input else {
+        let Input::Client { waiter, credentials: Credentials::Token(token), request, .. } = input else {
             return None;
         };
         let is_due =
@@ -225,11 +225,11 @@ impl Authentication {
         &mut self,
         turn: &mut Turn<'_>,
         waiter: WaiterId,
-        identity: Option<Identity>,
+        author: Proposer,
         password: Secret,
         change: AuthChange,
     ) {
-        let job = self.add_job(Job::Change { waiter, identity, change });
+        let job = self.add_job(Job::Change { waiter, author, change });
         turn.effects.push(Effect::HashPassword { job, password });
     }
 
@@ -241,7 +241,7 @@ impl Authentication {
 
     /// Returns the change with the hash, for the log.
     pub fn on_password_hashed(&mut self, job: u64, hash: Secret) -> (Caller, ClientCommand) {
-        let Some(Job::Change { waiter, identity, mut change }) = self.jobs.remove(&job) else {
+        let Some(Job::Change { waiter, author, mut change }) = self.jobs.remove(&job) else {
             unreachable!("a password hash that was not requested")
         };
         match &mut change {
@@ -251,7 +251,7 @@ impl Authentication {
             }
             other => unreachable!("{other:?} has no password"),
         }
-        let command = ClientCommand { action: Action::Auth(change), identity, physical: false };
+        let command = ClientCommand { action: Action::Auth(change), author, physical: false };
         (Caller::Local(waiter), command)
     }
 
@@ -274,7 +274,8 @@ impl Authentication {
         let user = login.name.clone();
         let token_prefix = token_prefix(entropy);
         let action = Action::Authenticate { user, token_prefix };
-        let command = ClientCommand { action, identity: Some(identity), physical: false };
+        let author = Proposer { identity: Some(identity), address: None };
+        let command = ClientCommand { action, author, physical: false };
         Some((Caller::Login { job }, command))
     }
 
@@ -312,7 +313,7 @@ impl Authentication {
         let Some(Job::Login(Login { waiter, .. })) = self.jobs.remove(&job) else {
             unreachable!("a login is kept until it has a result")
         };
-        turn.effects.push(Effect::Reply { waiter, result });
+        turn.reply(Caller::Local(waiter), result);
     }
 
     /// On each tick: removes tokens that have not been used for their time to live.

@@ -2,28 +2,31 @@
 
 use super::memory::Refusal;
 use super::pending::{Event, PendingInput};
-use super::proposals::ClientCommand;
+use super::proposals::{ClientCommand, Proposer};
 use super::{Node, Turn, View};
 use crate::admit::Admitted;
 use crate::auth::Identity;
 use crate::base::{Instant, StreamId, WaiterId};
-use crate::boundary::{Effect, FurtherOutput, Input, StreamOp};
+use crate::boundary::{Effect, Input, StreamOp};
 use crate::peer::Caller;
 use crate::read::{Query, Read};
 use crate::request::{Credentials, Request, Response};
+use crate::stamp::ClientAddress;
 use crate::status::Status;
 
+/// The client of a request.
+pub(super) struct Sender {
+    pub waiter: WaiterId,
+    pub credentials: Credentials,
+    pub address: Option<ClientAddress>,
+}
+
 impl Node {
-    pub(super) fn on_client(
-        &mut self,
-        turn: &mut Turn<'_>,
-        waiter: WaiterId,
-        credentials: &Credentials,
-        request: Request,
-    ) {
+    pub(super) fn on_client(&mut self, turn: &mut Turn<'_>, sender: Sender, request: Request) {
         let memory_count = self.memory.promises.count();
         let quota_count = self.prefix_quotas.promises.count();
-        self.route_request(turn, waiter, credentials, request);
+        let waiter = sender.waiter;
+        self.route_request(turn, sender, request);
 
         // A request that is refused must not keep space from others.
         if matches!(turn.effects.last(), Some(Effect::Reply { waiter: answered, .. }) if *answered == waiter)
@@ -33,13 +36,8 @@ impl Node {
         }
     }
 
-    fn route_request(
-        &mut self,
-        turn: &mut Turn<'_>,
-        waiter: WaiterId,
-        credentials: &Credentials,
-        request: Request,
-    ) {
+    fn route_request(&mut self, turn: &mut Turn<'_>, sender: Sender, request: Request) {
+        let Sender { waiter, ref credentials, address } = sender;
         let admitted = self.admit(turn, credentials, request);
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         let requests = &mut self.requests;
@@ -53,12 +51,22 @@ impl Node {
             Err(Refusal::Full) => return requests.refuse_for_space(turn, view, caller),
             Err(Refusal::OfRequest(status)) => return turn.reply(caller, Err(status)),
             Err(Refusal::OfGroup(group)) => {
-                self.outputs.push_back(FurtherOutput::QuotaExceeded(waiter, group));
-                return turn.reply(caller, Err(Status::TooManyRequests));
+                let result = Err(Status::TooManyRequests);
+                return turn.effects.push(Effect::Reply {
+                    waiter,
+                    result,
+                    is_held: false,
+                    full_group: Some(group),
+                });
             }
         };
         if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
             return turn.reply(caller, Err(status));
+        }
+        if let Admitted::Local(Query::Changes(query)) | Admitted::Linearizable(Query::Changes(query)) =
+            &admitted
+        {
+            requests.proposals.stamper.on_question(query, view.state);
         }
         match admitted {
             Admitted::Local(query) => requests.reads.local(Read { caller, query, identity, deadline }),
@@ -69,17 +77,31 @@ impl Node {
                 requests.read_linearizable(Read { caller, query, identity, deadline });
             }
             Admitted::Propose { action, physical } => {
-                requests.propose(turn, view, caller, ClientCommand { action, identity, physical });
+                let author = Proposer { identity, address };
+                requests.propose(turn, view, caller, ClientCommand { action, author, physical });
             }
             Admitted::HashPassword { password, change } => {
-                requests.authentication.hash_password(turn, waiter, identity, password, change);
+                requests.authentication.hash_password(
+                    turn,
+                    waiter,
+                    Proposer { identity, address },
+                    password,
+                    change,
+                );
             }
             Admitted::Login { name, password } => {
                 let caller = requests.authentication.log_in(waiter, name, password);
                 requests.reads.linearizable(Read { caller, query: Query::Barrier, identity: None, deadline });
             }
             Admitted::Conf(change) => {
-                requests.change_membership(turn, view, &self.cluster, caller, identity, change);
+                requests.change_membership(
+                    turn,
+                    view,
+                    &self.cluster,
+                    caller,
+                    Proposer { identity, address },
+                    change,
+                );
             }
             Admitted::HandOver => self.hand_over(turn, caller),
             Admitted::MoveLeader { target } => self.move_leader(turn, caller, target),
@@ -142,8 +164,8 @@ impl Node {
                 continue;
             }
             match input {
-                Input::Client { waiter, credentials, request } => {
-                    self.on_client(turn, waiter, &credentials, request);
+                Input::Client { waiter, credentials, address, request } => {
+                    self.on_client(turn, Sender { waiter, credentials, address }, request);
                 }
                 Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
                 _ => unreachable!("only requests and streams wait for an entry"),

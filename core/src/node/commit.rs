@@ -3,11 +3,11 @@
 
 use super::relief::Relief;
 use super::{Node, Turn};
-use crate::apply::{Applied, Change};
+use crate::apply::{Applied, Change, Unreadable};
 use crate::base::{Instant, LogIndex, Term};
-use crate::boundary::{FurtherOutput, Note};
-use crate::checkpoint::files::checkpoint_file;
+use crate::boundary::{Halt, Note};
 use crate::conf::{ConfChangeKind, ConfCommand};
+use crate::state::STATE_IS_NEWER;
 use crate::txn::Ranges;
 use crate::verdict::Reason;
 
@@ -42,11 +42,8 @@ impl Node {
             match self.machine.apply_next(&self.config, committed, &mut work) {
                 Ok(Some((applied, ranges))) => self.on_applied(turn, applied, ranges),
                 Ok(None) => break,
-                Err(unreadable) => {
-                    let index = unreadable.index;
-                    let why = unreadable.why;
-                    return turn.halt(format!("log entry {index} cannot be applied: {why}"));
-                }
+                Err(Unreadable { why: STATE_IS_NEWER, .. }) => return turn.halt(Halt::NewerState),
+                Err(Unreadable { index, why }) => return turn.halt(Halt::UnreadableEntry { index, why }),
             }
         }
         self.work.applying = u64::from(self.config.limits.work_max - work);
@@ -81,7 +78,9 @@ impl Node {
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
-        self.outputs.extend(self.machine.take_report(&applied).map(FurtherOutput::EntryApplied));
+        if let Some(report) = self.machine.take_report(&applied) {
+            turn.note(Note::EntryApplied(report));
+        }
         self.trust.on_applied(&self.machine.state);
         let Applied { index, term, id, result, change } = applied;
         self.trim_log(index, term);
@@ -94,7 +93,9 @@ impl Node {
         match change {
             Change::None | Change::Granted { .. } | Change::Checkpointed { .. } => {}
             Change::Revoked { .. } => {
-                self.outputs.extend(self.machine.take_ended_lease().map(FurtherOutput::LeaseEnded))
+                if let Some(lease) = self.machine.take_ended_lease() {
+                    turn.note(Note::LeaseEnded(lease));
+                }
             }
             Change::TermStarted => self.on_term_started(turn.now),
             Change::Conf(command) => self.on_conf_applied(turn, index, &command),
@@ -172,7 +173,7 @@ impl Node {
         self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());
     }
 
-    /// Continues to read a received snapshot from its file. If that fails, only a start can tell what the disk has.
+    /// Continues to read a received snapshot from its file.
     pub(super) fn load_snapshot(&mut self, turn: &mut Turn<'_>) {
         let Some(incoming) = self.checkpoint.incoming().filter(|incoming| incoming.is_loading()) else {
             return;
@@ -180,11 +181,8 @@ impl Node {
         // One chunk is the work of a turn, as when it is sent.
         self.work.maintaining += 1;
         match incoming.continue_load(self.config.limits.checkpoint_piece_bytes_max) {
-            Ok(request) => self.outputs.extend(request),
-            Err(why) => turn.halt(format!(
-                "cannot read the received snapshot {}: {why}",
-                checkpoint_file(incoming.index())
-            )),
+            Ok(request) => turn.effects.extend(request),
+            Err(why) => turn.halt(Halt::UnreadableSnapshot { index: incoming.index(), why }),
         }
     }
 
@@ -235,7 +233,7 @@ impl Node {
             LEAVE_NS
         };
         if since_ns >= leave_ns && (self.consensus.is_dispensable() || since_ns >= timeout_ns) {
-            turn.halt(Reason::Removed.to_string());
+            turn.halt(Halt::Removed);
         }
     }
 }

@@ -201,17 +201,15 @@ impl Node {
         self.requests.proposals.waiters_after(counter)
     }
 
-    /// For tests: from now on, the node keeps the counter and the waiter of each proposal for a client, until
-    /// `take_proposals`. A login has no waiter of its own, and is left out.
-    #[doc(hidden)]
-    pub fn record_proposals(&mut self) {
-        self.requests.proposals.recorded = Some(Vec::new());
+    /// With `TestOptions::records_proposals`: the counters and waiters of the last turn's proposals for clients. Unlike
+    /// `proposals_after`, this includes those that have already ended. A login has no waiter, and is left out.
+    pub fn new_proposals(&self) -> &[(u64, WaiterId)] {
+        self.requests.proposals.recorded.as_deref().unwrap_or_default()
     }
 
-    /// Unlike `proposals_after`, this includes the proposals that have ended, or were abandoned, in their first turn.
-    #[doc(hidden)]
-    pub fn take_proposals(&mut self) -> impl Iterator<Item = (u64, WaiterId)> {
-        self.requests.proposals.recorded.iter_mut().flat_map(|recorded| recorded.drain(..))
+    /// Whether the reply to this waiter still counts against the budget for responses.
+    pub fn holds_response(&self, waiter: WaiterId) -> bool {
+        self.requests.reads.jobs.holds_response(waiter)
     }
 
     /// Numbers of watch streams, of watchers, and of lagging watchers.

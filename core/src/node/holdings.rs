@@ -31,7 +31,6 @@ impl Node {
             auto_compactor: _,
             etcd_move: _,
             relief: _,
-            outputs: _,
         } = self;
         let mut held = Holdings::default();
         held.flag("unfinished start", *phase != Phase::Serving);

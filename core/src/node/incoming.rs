@@ -19,7 +19,7 @@ use super::decoding::Decoding;
 use super::transfer::ALREADY_APPLIED;
 use super::{Config, Turn};
 use crate::base::{LogIndex, MemberId};
-use crate::boundary::{CheckpointStep, Effect, FurtherOutput, Note};
+use crate::boundary::{CheckpointStep, Effect, Halt, Note};
 use crate::checkpoint::Header;
 use crate::conf::conf_state;
 use crate::disk::round_up;
@@ -69,7 +69,9 @@ enum Load {
     /// From the file, when the log records the snapshot.
     Later,
     /// The file is being read. `chunk`: what the program has passed for `offset`.
-    Running { offset: u64, chunk: Option<Result<Bytes, String>> },
+    Running { offset: u64, chunk: Option<Bytes> },
+    /// The program has been asked for the chunk at this offset.
+    Requested { offset: u64 },
 }
 
 impl SnapshotReceiver {
@@ -177,7 +179,9 @@ impl SnapshotReceiver {
 
     /// Whether another turn would make progress without a new input.
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty() || self.is_loading() || matches!(self.decoding, Decoding::Attaching(_))
+        !self.waiting.is_empty()
+            || matches!(self.load, Load::Running { .. })
+            || matches!(self.decoding, Decoding::Attaching(_))
     }
 
     /// Whether chunks are missing that may never come, since the member has got as far by other means.
@@ -187,7 +191,7 @@ impl SnapshotReceiver {
 
     /// Whether the state is being read from the file.
     pub fn is_loading(&self) -> bool {
-        matches!(self.load, Load::Running { .. })
+        matches!(self.load, Load::Running { .. } | Load::Requested { .. })
     }
 
     pub fn add_memory(&self, account: &mut MemoryAccount) {
@@ -207,24 +211,32 @@ impl SnapshotReceiver {
     }
 
     /// The program has read the requested chunk of the file.
-    pub fn on_read(&mut self, result: Result<Bytes, String>) {
-        if let Load::Running { chunk, .. } = &mut self.load {
-            *chunk = Some(result);
-        }
+    pub fn on_read(&mut self, bytes: Bytes) {
+        let Load::Requested { offset } = self.load else { unreachable!("a chunk that was not requested") };
+        self.load = Load::Running { offset, chunk: Some(bytes) };
     }
 
     /// Decodes the chunk that was read, and requests the next one. Errors: the file is not what was written.
-    pub fn continue_load(&mut self, chunk_bytes_max: usize) -> Result<Option<FurtherOutput>, String> {
+    pub fn continue_load(&mut self, chunk_bytes_max: usize) -> Result<Option<Effect>, &'static str> {
         let Load::Running { offset, chunk } = &mut self.load else { return Ok(None) };
-        if let Some(bytes) = chunk.take().transpose()? {
+        if let Some(bytes) = chunk.take() {
+            if bytes.is_empty() {
+                return Err("the file is too short");
+            }
             self.decoding.feed(&bytes)?;
             *offset += bytes.len() as u64;
             if *offset >= self.file_bytes {
                 self.decoding.end_file()?;
             }
         }
-        let len = self.file_bytes.saturating_sub(*offset).min(round_up(chunk_bytes_max.max(1) as u64));
-        Ok((len > 0).then_some(FurtherOutput::ReadCheckpoint { index: self.index, offset: *offset, len }))
+
+        let offset = *offset;
+        let len = self.file_bytes.saturating_sub(offset).min(round_up(chunk_bytes_max.max(1) as u64));
+        if len == 0 {
+            return Ok(None);
+        }
+        self.load = Load::Requested { offset };
+        Ok(Some(Effect::ReadCheckpoint { index: self.index, offset, len }))
     }
 
     /// Whether the file is on disk and the state is decoded, and Raft does not know yet.
@@ -272,7 +284,7 @@ impl Checkpointing {
         if let Err(what) = incoming.add(chunk, identity) {
             self.drop_incoming();
             if what == STATE_IS_NEWER {
-                return turn.halt(what.to_owned());
+                return turn.halt(Halt::NewerState);
             }
             turn.note(Note::PeerRefused { from, what });
         }

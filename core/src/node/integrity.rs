@@ -14,7 +14,7 @@ use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};
 use crate::admit::raise_alarm;
 use crate::base::{Instant, MemberId, Revision};
-use crate::boundary::{IntegrityCheck, Note};
+use crate::boundary::{Halt, IntegrityCheck, Note};
 use crate::holdings::Holdings;
 use crate::mvcc::CompactionHash;
 use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest};
@@ -242,8 +242,7 @@ impl Integrity {
             if check == IntegrityCheck::Initial {
                 // Only the leader raises alarms. A member with correct data may serve even if another one is corrupt.
                 if [view.config.id(), MemberId(0)].contains(member) {
-                    let why = format!("{:x} found data inconsistency with peers", view.config.id());
-                    return turn.halt(why);
+                    return turn.halt(Halt::DataDiffers(view.config.id()));
                 }
             } else if !view.state.alarms.contains(&(*member, Alarm::Corrupt)) {
                 requests.proposals.propose_own(turn, raise_alarm(*member, Alarm::Corrupt));

@@ -8,7 +8,7 @@ use super::publish::Phase;
 use super::transfer::SnapshotSenders;
 use super::{Config, Node, Turn, View};
 use crate::base::{Instant, MemberId};
-use crate::boundary::{FurtherOutput, Note};
+use crate::boundary::Note;
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::raft::Evidence;
@@ -54,14 +54,13 @@ impl Leadership {
 
 impl Node {
     /// Follows the messages of a turn, since they may be older than the evidence that the leader has ended.
-    pub(super) fn advance_election(&mut self, turn: &Turn<'_>) {
+    pub(super) fn advance_election(&mut self, turn: &mut Turn<'_>) {
         self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
-        self.outputs.extend(self.consensus.advance_election(turn.now).map(
-            |(leader, evidence)| match evidence {
-                Evidence::ClosedPort => FurtherOutput::LeaderEnded(leader),
-                Evidence::NoAnswer => FurtherOutput::LeaderDisconnected(leader),
-            },
-        ));
+        match self.consensus.advance_election(turn.now) {
+            Some((leader, Evidence::ClosedPort)) => turn.note(Note::LeaderEnded(leader)),
+            Some((leader, Evidence::NoAnswer)) => turn.note(Note::LeaderDisconnected(leader)),
+            None => {}
+        }
     }
 
     /// Notices a change of leader.
@@ -154,7 +153,7 @@ impl Node {
 
     /// On each tick: a leader whose disk has stalled transfers leadership to another voter. If their disks are slow
     /// too, they could not store their votes in time, and nobody would lead.
-    pub(super) fn transfer_from_stalled_disk(&mut self, turn: &Turn<'_>) {
+    pub(super) fn transfer_from_stalled_disk(&mut self, turn: &mut Turn<'_>) {
         if self.consensus.is_stalled()
             && self.consensus.is_leader()
             && !self.consensus.is_sole_voter()
@@ -167,7 +166,7 @@ impl Node {
     }
 
     /// A leader whose disk is much slower than those of a majority transfers leadership to one of these.
-    fn transfer_from_slow_disk(&mut self, turn: &Turn<'_>) {
+    fn transfer_from_slow_disk(&mut self, turn: &mut Turn<'_>) {
         let Some(leadership) = &mut self.leadership else { return };
         let consensus = &mut self.consensus;
         let log = LogProgress::of(consensus);
@@ -191,7 +190,7 @@ impl Node {
         if let Some(successor) = successor {
             leadership.tried_successors.insert(successor);
             consensus.transfer_leader(successor);
-            self.outputs.extend([FurtherOutput::SlowDisk { successor, own_ns, majority_ns }]);
+            turn.note(Note::SlowDisk { successor, own_ns, majority_ns });
         }
     }
 

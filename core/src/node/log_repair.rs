@@ -2,7 +2,7 @@
 
 use super::{Node, Turn};
 use crate::base::{LogIndex, Lsn};
-use crate::boundary::{Effect, FurtherOutput};
+use crate::boundary::{Effect, Note};
 
 /// A repair in progress.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ impl Node {
             Stage::Recording(frame) if self.consensus.durable_frame() >= frame => {
                 self.consensus.abandon_frames(repair.through);
                 turn.effects.push(Effect::Reclaim { through: repair.through });
-                self.outputs.push_back(FurtherOutput::LogRepaired);
+                turn.note(Note::LogRepaired);
                 self.log_repair = None;
             }
             _ => {}

@@ -3,11 +3,11 @@
 //! All decisions are made before an entry is proposed, so members with different limits apply the same entries. A
 //! member that another one's entries fill raises NOSPACE (`quota`).
 
-use super::Node;
 use super::promises::{AWAITS_HASH, Promise, Promises};
+use super::{Node, Turn};
 use crate::admit::Admitted;
 use crate::base::{Instant, KeyRange};
-use crate::boundary::{FurtherOutput, Limits};
+use crate::boundary::{Effect, Eviction, Limits};
 use crate::clients::{InNode, MemoryHolder};
 use crate::command::{Action, RequestId};
 use crate::footprint::block_bytes;
@@ -168,17 +168,19 @@ impl Node {
     }
 
     /// On each tick: names the clients that have to give way.
-    pub(super) fn report_holders(&mut self, now: Instant) {
+    pub(super) fn report_holders(&mut self, turn: &mut Turn<'_>) {
+        let now = turn.now;
         let state = &self.machine.state;
         let jobs = &mut self.requests.reads.jobs;
         let unread_streams = self.watch.unread_streams(now, jobs.lacks_room());
-        self.outputs.extend(unread_streams.into_iter().map(FurtherOutput::UnreadStream));
-        self.outputs.extend(jobs.unread_responses(now).map(FurtherOutput::UnreadResponse));
-        self.outputs.extend(jobs.take_claim().max(self.watch.take_claim()).map(FurtherOutput::MemoryWanted));
+        let mut evictions: Vec<Eviction> = unread_streams.into_iter().map(Eviction::UnreadStream).collect();
+        evictions.extend(jobs.unread_responses(now).map(Eviction::UnreadResponse));
+        evictions.extend(jobs.take_claim().max(self.watch.take_claim()).map(Eviction::MemoryWanted));
 
         if state.kv.is_compacting() && jobs.delays_compaction() && self.machine.quota.is_nearly_full(state) {
-            self.outputs.extend(jobs.obstructing_responses(now).map(FurtherOutput::ObstructingResponse));
+            evictions.extend(jobs.obstructing_responses(now).map(Eviction::ObstructingResponse));
         }
+        turn.effects.extend(evictions.into_iter().map(Effect::Evict));
     }
 
     /// Sets aside the memory that a request will add.

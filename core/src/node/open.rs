@@ -6,20 +6,22 @@ use std::fmt;
 use raft::eraftpb::ConfState;
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
+use super::figures::EMPTY_BYTES;
 use super::integrity::{Integrity, IntegrityChecks};
 use super::publish::Phase;
+use super::relief::Relief;
 use super::replay::Replay;
 use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
 use crate::apply::members_after;
 use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
-use crate::boundary::Limits;
+use crate::boundary::{Limits, PastSize};
 use crate::check::RequestLimits;
 use crate::cluster_version::ClusterVersion;
 use crate::command::{Action, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::Bootstrap;
-use crate::options::Options;
+use crate::options::{Options, TestOptions};
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, Position, RaftBoot, RaftConfig};
 use crate::recover::Found;
 use crate::seen::HistoryId;
@@ -217,17 +219,6 @@ impl Node {
         seed: u64,
         now: Instant,
     ) -> Result<Node, BootError> {
-        let mut node = Node::open(config, boot, seed, now)?;
-
-        if options.omits_cautious_start {
-            node.trust.omit_cautious_start();
-        }
-        options.inputs().for_each(|input| node.pass(input));
-        Ok(node)
-    }
-
-    /// Like [`open_with`](Node::open_with), with [`Options::minimal`].
-    pub fn open(config: Config, boot: Boot, seed: u64, now: Instant) -> Result<Node, BootError> {
         let id = config.identity.member_id;
         let found = match &boot {
             Boot::Fresh(_) => None,
@@ -267,7 +258,7 @@ impl Node {
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
         let trust = Trust::new(config.trust_settings(epoch), origin, &state);
-        Ok(Node {
+        let mut node = Node {
             phase: Phase::Starting { proposed_at: None },
             requests: Requests::new(&config, epoch, &consensus, seed),
             consensus,
@@ -283,12 +274,66 @@ impl Node {
             etcd_move: Default::default(),
             memory: Default::default(),
             prefix_quotas: Default::default(),
-            relief: None,
-            outputs: VecDeque::new(),
+            relief: options.free_space_retention_ns.map(Relief::new),
             config,
             sizes: Sizes::default(),
             work: TurnWork::default(),
-        })
+        };
+        node.set_test_options(options.testing);
+        node.set_options(options);
+        Ok(node)
+    }
+
+    fn set_options(&mut self, options: &Options) {
+        self.memory.limit_bytes = options.memory_limit_bytes;
+        if let Some(bytes) = options.response_budget_bytes {
+            self.requests.reads.jobs.limit_memory(bytes, self.config.request_timeout_ns());
+        }
+        if let Some(bytes) = options.event_budget_bytes {
+            self.watch.limit_memory(bytes);
+        }
+        self.prefix_quotas.rules.clone_from(&options.prefix_quotas);
+        self.checkpoint.may_read = options.reads_checkpoints;
+
+        if let Some(reported) = options.past_size {
+            let bytes = reported.bytes.saturating_sub(EMPTY_BYTES);
+            self.machine.replay.recall_size(PastSize { bytes, ..reported });
+        }
+        if options.orders_elections {
+            self.consensus.order_elections(self.config.heartbeat_ns, options.round_trip_ns);
+        }
+        if options.keeps_ledger {
+            self.on_ledger(options.ledger.clone());
+            if let Some(doubt) = options.accepted_loss {
+                self.trust.on_loss_accepted(doubt);
+            }
+            if options.objection_wait_ns > 0 {
+                self.trust.await_objections(options.objection_wait_ns);
+            }
+        }
+
+        if options.reports_ended_leases {
+            self.machine.describe_ended_leases();
+        }
+        if options.reports_applied_entries {
+            self.machine.report_entries();
+        }
+    }
+
+    fn set_test_options(&mut self, options: TestOptions) {
+        let TestOptions { mut sizes, omits_cautious_start, imitates_etcd, records_proposals } = options;
+        assert!(sizes.each_mut().all(|(_, size)| *size > 0), "work is done in batches that are not empty");
+        self.sizes = sizes;
+        self.consensus.set_sizes(&sizes);
+        self.machine.hashes.sizes = sizes;
+        self.requests.reads.jobs.sizes = sizes;
+        self.watch.sizes = sizes;
+
+        if omits_cautious_start {
+            self.trust.omit_cautious_start();
+        }
+        self.requests.proposals.imitates_etcd = imitates_etcd;
+        self.requests.proposals.recorded = records_proposals.then(Vec::new);
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct PrefixQuotas {
 }
 
 impl Node {
-    /// The groups of [`FurtherInput::PrefixQuotas`](crate::FurtherInput::PrefixQuotas) that are not empty.
+    /// The groups of [`Input::PrefixQuotas`](crate::Input::PrefixQuotas) that are not empty.
     pub fn groups(&self) -> impl Iterator<Item = GroupUse> {
         let sizes = self.machine.state.kv.group_sizes();
         sizes.into_iter().flat_map(|sizes| sizes.uses(self.config.admit.quota_bytes))

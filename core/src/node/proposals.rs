@@ -21,6 +21,7 @@ use self::stamper::Stamper;
 use super::{ClusterView, Turn, View};
 use crate::auth::Auth;
 use crate::base::{Instant, LogIndex, MemberId, Term, WaiterId};
+use crate::boundary::Input;
 use crate::command::{Action, Command, CommandHeader, RequestId};
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::holdings::Holdings;
@@ -29,6 +30,7 @@ use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::Consensus;
 use crate::request::Identity;
 use crate::seen::AppliedRequests;
+use crate::stamp::ClientAddress;
 use crate::state::State;
 use crate::status::Status;
 
@@ -58,9 +60,9 @@ pub(super) struct Proposals {
     awaits_takeover: u64,
     /// Those up to this counter are never repeated.
     unrepeatable: u64,
-    /// See `Node::imitate_etcd`.
+    /// See `TestOptions::imitates_etcd`.
     pub imitates_etcd: bool,
-    /// See `Node::record_proposals`.
+    /// See `Node::new_proposals`.
     pub recorded: Option<Vec<(u64, WaiterId)>>,
 }
 
@@ -85,10 +87,16 @@ enum Offer {
     DueBy(LogIndex),
 }
 
+/// Who has asked for a change.
+pub(super) struct Proposer {
+    pub identity: Option<Identity>,
+    pub address: Option<ClientAddress>,
+}
+
 /// A command that a client wants to have applied.
 pub(super) struct ClientCommand {
     pub action: Action,
-    pub identity: Option<Identity>,
+    pub author: Proposer,
     /// Respond only when the compaction has removed the old revisions (`physical` of etcd's CompactionRequest).
     pub physical: bool,
 }
@@ -132,6 +140,13 @@ impl Proposals {
         }
     }
 
+    pub fn begin_turn(&mut self, now: Instant, state: &State, inputs: &[Input]) {
+        self.stamper.begin_turn(now, state, inputs);
+        if let Some(recorded) = &mut self.recorded {
+            recorded.clear();
+        }
+    }
+
     /// Queues a command of a client. Errors: it is too large.
     pub fn propose_for_client(
         &mut self,
@@ -141,14 +156,14 @@ impl Proposals {
         auth: &Auth,
         bytes_max: usize,
     ) -> Result<(), Status> {
-        let ClientCommand { action, identity, physical } = command;
-        let header = self.next_header(identity.as_ref(), auth);
+        let ClientCommand { action, author, physical } = command;
+        let header = self.next_header(author.identity.as_ref(), auth);
         let command = Command { header, action };
         if command.etcd_bytes() > bytes_max {
             return Err(Status::RequestTooLarge);
         }
         let waiting = Waiting { physical, ..Waiting::new(turn, Some(caller)) };
-        let bytes = command.encode_in(self.stamper.envelope_of(caller));
+        let bytes = command.encode_in(self.stamper.envelope_of(author.address));
         self.queue(Proposal::Command(bytes), waiting, None);
         Ok(())
     }
@@ -158,13 +173,13 @@ impl Proposals {
         &mut self,
         turn: &Turn<'_>,
         caller: Caller,
-        identity: Option<Identity>,
+        author: Proposer,
         change: ConfChangeKind,
         auth: &Auth,
     ) {
-        let header = self.next_header(identity.as_ref(), auth);
+        let header = self.next_header(author.identity.as_ref(), auth);
         let mut bytes = ConfCommand { header, change }.encode();
-        if let Some(envelope) = self.stamper.envelope_of(caller) {
+        if let Some(envelope) = self.stamper.envelope_of(author.address) {
             bytes = envelope.around(&bytes);
         }
         self.queue(Proposal::Conf(bytes), Waiting::new(turn, Some(caller)), None);
@@ -276,7 +291,6 @@ impl Proposals {
             let caller = &mut queued.waiting.caller;
             caller.take_if(|caller| matches!(caller, Caller::Local(waiter) if is_gone(*waiter)));
         }
-        self.stamper.senders.abandon(&is_gone);
         self.queued.retain(|queued| !queued.is_repeat || queued.waiting.caller.is_some());
     }
 
@@ -476,7 +490,7 @@ impl Proposals {
             refused: _,
             forwarded_change,
             backlog,
-            stamper,
+            stamper: _,
             member: _,
             epoch: _,
             counter: _,
@@ -489,7 +503,6 @@ impl Proposals {
         } = self;
         held.count("queued proposals", queued.len());
         held.count("proposals in flight", in_flight.len());
-        held.count("addresses of clients", stamper.senders.len());
         held.count("forwarded commands", backlog.len());
         held.flag("forwarded membership change", forwarded_change.is_some());
     }

@@ -9,7 +9,7 @@ use super::proposals::Proposals;
 use super::turn::Turn;
 use super::view::View;
 use crate::base::{Instant, Revision};
-use crate::boundary::FurtherOutput;
+use crate::boundary::Note;
 use crate::command::Action;
 use crate::quotas::{GroupUse, WARNING_PERCENT};
 use crate::request::Alarm;
@@ -45,15 +45,10 @@ impl Relief {
     }
 
     /// On each tick: proposes what is due, and reports a compaction.
-    pub fn tick(
-        &mut self,
-        turn: &Turn<'_>,
-        view: &View<'_>,
-        proposals: &mut Proposals,
-    ) -> Option<FurtherOutput> {
+    pub fn tick(&mut self, turn: &mut Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
         let is_early = |last: &Sample| turn.now.since_ns(last.at) < self.retention_ns / SAMPLES;
         if self.samples.back().is_some_and(is_early) || view.consensus.is_installing() {
-            return None;
+            return;
         }
         let kv = &view.state.kv;
         let sample = Sample { at: turn.now, revision: kv.current(), superseded_bytes: kv.superseded_bytes() };
@@ -65,7 +60,7 @@ impl Relief {
         let has_started = view.consensus.is_booted() && view.machine.replay.is_done();
         // During a move, etcd decides about its compactions and alarms.
         if !has_started || view.consensus.leader().is_none() || view.state.follows_etcd() {
-            return None;
+            return;
         }
 
         let percent = fullness_percent(view);
@@ -75,16 +70,16 @@ impl Relief {
         } else {
             percent >= FULL_PERCENT
         };
-        let oldest = self.samples.front().filter(is_old)?;
+        let Some(oldest) = self.samples.front().filter(is_old) else { return };
         let freed_bytes = kv.history_bytes().saturating_sub(kv.superseded_bytes() - oldest.superseded_bytes);
         let helps_store = is_pressed && 100 * freed_bytes >= FREED_PERCENT * kv.bytes();
         let is_useful = helps_store || view.consensus.is_leader() && has_pressed_group(view);
         if !is_useful || oldest.revision <= kv.compacted() || kv.is_compacting() {
-            return None;
+            return;
         }
         let counter = proposals.next_counter();
         proposals.propose_own(turn, Action::Compact { revision: oldest.revision.0 });
-        Some(FurtherOutput::FreeingSpace { revision: oldest.revision, freed_bytes, counter })
+        turn.note(Note::FreeingSpace { revision: oldest.revision, freed_bytes, counter });
     }
 }
 

@@ -11,7 +11,7 @@ use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, is_linearizable_read, raise_alarm};
 use crate::base::{Instant, LeaseId, LogIndex, MemberId, WaiterId};
-use crate::boundary::{Input, StreamOp};
+use crate::boundary::{Effect, Input, StreamOp};
 use crate::command::Action;
 use crate::holdings::Holdings;
 use crate::lease::Deadlines;
@@ -336,8 +336,12 @@ impl Requests {
                 },
                 Caller::Integrity { round } => self.hash_results.push(HashResult::Own { round, result }),
                 Caller::Local(waiter) => {
+                    let ReadResult::Done(result) = result else {
+                        unreachable!("only other members and logins receive other results")
+                    };
                     self.authentication.drop_token(waiter);
-                    turn.reply_to_read(caller, result);
+                    let is_held = self.reads.jobs.holds_response(waiter);
+                    turn.effects.push(Effect::Reply { waiter, result, is_held, full_group: None });
                 }
                 Caller::Peer { .. } => turn.reply_to_read(caller, result),
             }

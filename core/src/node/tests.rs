@@ -17,6 +17,7 @@ use crate::base::{LeaseId, StreamId, WaiterId};
 use crate::boundary::{Limits, Note, WatchResponse};
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
+use crate::options::Options;
 use crate::recover;
 use crate::request::{
     CompactRequest, Credentials, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Request,
@@ -66,6 +67,10 @@ fn bootstrap() -> Bootstrap {
 
 impl World {
     fn open(disk: MemoryDisk, now: Instant, limits: Limits) -> World {
+        World::open_with(disk, now, limits, &Options::minimal())
+    }
+
+    fn open_with(disk: MemoryDisk, now: Instant, limits: Limits, options: &Options) -> World {
         let recovered = disk.recover().expect("undamaged");
         let config = config(limits);
         let layout = recover::layout(config.identity, LAYOUT, recovered.found.as_ref());
@@ -73,7 +78,7 @@ impl World {
             Some(found) => Boot::Existing(Box::new(found), Start::New(bootstrap())),
             None => Boot::Fresh(Start::New(bootstrap())),
         };
-        let node = Node::open(config, boot, 7, now).expect("a valid directory");
+        let node = Node::open_with(config, options, boot, 7, now).expect("a valid directory");
         World {
             disk,
             node,
@@ -132,12 +137,16 @@ impl World {
                     inputs.push(Input::Checkpointed { ok: true });
                 }
                 Effect::Reclaim { through } => self.disk.perform(self.layout.reclaim(through)),
-                Effect::Reply { waiter, result } => {
+                Effect::Reply { waiter, result, .. } => {
                     assert!(self.replies.insert(waiter, result).is_none(), "one reply for each caller");
                 }
                 Effect::Note(note) => self.notes.push(note),
                 Effect::Deliver { response, .. } => self.delivered.push(response),
-                Effect::Send { .. } | Effect::Connect { .. } | Effect::Disconnect { .. } => {}
+                Effect::Send { .. }
+                | Effect::Connect { .. }
+                | Effect::Disconnect { .. }
+                | Effect::Evict(_) => {}
+                Effect::ReadCheckpoint { .. } | Effect::StoreLedger(_) => unreachable!("the options are off"),
                 Effect::HashPassword { job, password } => {
                     inputs.push(Input::PasswordHashed { job, hash: hash_of(&password) });
                 }
@@ -146,7 +155,7 @@ impl World {
                     let fits = hash == hash_of(&password);
                     inputs.push(Input::PasswordChecked { job, fits, entropy: self.entropy });
                 }
-                Effect::Halt { why } => panic!("halted: {why}"),
+                Effect::Halt(why) => panic!("halted: {why}"),
             }
         }
     }
@@ -158,7 +167,7 @@ impl World {
     fn call_as(&mut self, credentials: Credentials, request: Request) -> Result<Response, Status> {
         self.waiter += 1;
         let waiter = WaiterId(self.waiter);
-        self.run(vec![Input::Client { waiter, credentials, request }]);
+        self.run(vec![Input::client(waiter, credentials, request)]);
         self.replies.remove(&waiter).expect("a response")
     }
 
@@ -310,7 +319,7 @@ fn undecodable_entry_halts_the_member() {
     inputs.push(Input::Persisted { through });
     world.node.step(world.now, &mut inputs, &mut world.effects);
     let halt = world.effects.list.iter().find_map(|effect| match effect {
-        Effect::Halt { why } => Some(why.clone()),
+        Effect::Halt(why) => Some(why.to_string()),
         _ => None,
     });
     assert_eq!(halt.as_deref(), Some("log entry 5 cannot be applied: unknown command format"));
@@ -329,7 +338,7 @@ fn sole_member_keeps_leadership() {
 fn response_waits_until_its_frame_is_durable() {
     let mut world = World::new();
     let request = Request::Put(PutRequest { key: Bytes::from_static(b"k"), ..PutRequest::default() });
-    let mut inputs = vec![Input::Client { waiter: WaiterId(1), credentials: Credentials::None, request }];
+    let mut inputs = vec![Input::client(WaiterId(1), Credentials::None, request)];
     world.node.step(world.now, &mut inputs, &mut world.effects);
     let [Effect::Append { through, .. }] = &world.effects.list[..] else {
         panic!("{:?}", world.effects.list)
@@ -339,7 +348,7 @@ fn response_waits_until_its_frame_is_durable() {
     assert!(world.effects.list.is_empty());
     inputs.push(Input::Persisted { through });
     world.node.step(world.now, &mut inputs, &mut world.effects);
-    assert!(matches!(&world.effects.list[..], [Effect::Reply { waiter: WaiterId(1), result: Ok(_) }]));
+    assert!(matches!(&world.effects.list[..], [Effect::Reply { waiter: WaiterId(1), result: Ok(_), .. }]));
 }
 
 #[test]
@@ -348,7 +357,7 @@ fn reads_do_not_wait_for_a_long_revocation() {
     let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
     world.serve();
     let request = world.long_revocation();
-    let mut inputs = vec![Input::Client { waiter: WaiterId(1000), credentials: Credentials::None, request }];
+    let mut inputs = vec![Input::client(WaiterId(1000), Credentials::None, request)];
     for _ in 0..3 {
         world.node.step(world.now, &mut inputs, &mut world.effects);
         world.perform(&mut inputs);
@@ -356,11 +365,7 @@ fn reads_do_not_wait_for_a_long_revocation() {
     assert!(world.node.is_applying());
     // The read is linearizable, but the revocation has not been acknowledged yet.
     let request = Request::Range(crate::kv_fixture::range_of("key-0", "key-1"));
-    inputs.push(Input::Client {
-        waiter: WaiterId(1001),
-        credentials: Credentials::None,
-        request: Request::clone(&request),
-    });
+    inputs.push(Input::client(WaiterId(1001), Credentials::None, Request::clone(&request)));
     let mut turns = 0;
     while !world.replies.contains_key(&WaiterId(1001)) {
         turns += 1;
@@ -382,14 +387,12 @@ fn reads_do_not_wait_for_a_long_revocation() {
 #[test]
 fn queued_membership_change_requests_no_further_turn() {
     let mut world = World::new();
-    let add = |waiter: u64, host: &str| Input::Client {
-        waiter: WaiterId(waiter),
-        credentials: Credentials::None,
-        request: Request::MemberAdd {
-            peer_urls: vec![format!("http://{host}")],
-            is_learner: true,
-            unix_s: 5,
-        },
+    let add = |waiter: u64, host: &str| {
+        Input::client(
+            WaiterId(waiter),
+            Credentials::None,
+            Request::MemberAdd { peer_urls: vec![format!("http://{host}")], is_learner: true, unix_s: 5 },
+        )
     };
     let mut inputs = vec![add(1000, "a:1"), add(1001, "b:1")];
     world.node.step(world.now, &mut inputs, &mut world.effects);
@@ -404,10 +407,12 @@ fn queued_membership_change_requests_no_further_turn() {
 #[test]
 fn request_abandoned_before_the_member_serves_is_not_proposed() {
     let mut world = World::open(MemoryDisk::default(), Instant(0), Limits::default());
-    let put = |waiter: u64, key: &'static [u8]| Input::Client {
-        waiter: WaiterId(waiter),
-        credentials: Credentials::None,
-        request: Request::Put(PutRequest { key: Bytes::from_static(key), ..PutRequest::default() }),
+    let put = |waiter: u64, key: &'static [u8]| {
+        Input::client(
+            WaiterId(waiter),
+            Credentials::None,
+            Request::Put(PutRequest { key: Bytes::from_static(key), ..PutRequest::default() }),
+        )
     };
     let mut inputs = vec![put(1, b"left"), put(2, b"waits"), Input::Abandon { waiter: WaiterId(1) }];
     world.node.step(world.now, &mut inputs, &mut world.effects);

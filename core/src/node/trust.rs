@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::{Node, Phase, Turn};
 use crate::base::MemberId;
-use crate::boundary::{FORCED_OUT, OUTDATED_DATA};
+use crate::boundary::Halt;
 use crate::introduction::{Introduction, Objection};
 use crate::members::Member;
 use crate::recover::Loss;
 use crate::request::Concern;
 use crate::trust::{MajorityRuns, Own, Report, Trust};
-use crate::verdict::{Grounds, Reason, Remedy, Verdict};
+use crate::verdict::{Grounds, Reason, Verdict};
 
 impl Node {
     /// Whether this member may serve, and if not, why. It changes with the turns, and is [`Verdict::Stop`] after an
@@ -107,9 +107,15 @@ impl Node {
         self.take_epoch();
     }
 
-    pub(super) fn on_ledger_stored(&mut self) {
+    pub(super) fn on_ledger_stored(&mut self, turn: &mut Turn<'_>) {
         self.trust.on_ledger_stored();
         self.take_epoch();
+        self.review_trust(turn);
+    }
+
+    pub(super) fn on_loss_accepted(&mut self, turn: &mut Turn<'_>, doubt: u64) {
+        self.trust.on_loss_accepted(doubt);
+        self.review_trust(turn);
     }
 
     /// The ids of earlier proposals must stay valid, so the epoch changes only before the first one.
@@ -119,21 +125,23 @@ impl Node {
         }
     }
 
-    pub(super) fn on_introduced(&mut self, other: Introduction) {
+    pub(super) fn on_introduced(&mut self, turn: &mut Turn<'_>, other: Introduction) {
         let from = other.from;
         let (trust, own) = self.split();
 
         if let Some(kept) = trust.on_introduced(own, other) {
             self.consensus.forget_acknowledgements(from, kept);
         }
+        self.review_trust(turn);
     }
 
-    pub(super) fn on_mistaken_for_another(&mut self, other: Introduction) {
+    pub(super) fn on_mistaken_for_another(&mut self, turn: &mut Turn<'_>, other: Introduction) {
         let (trust, own) = self.split();
         trust.on_mistaken_for_another(own, other);
+        self.review_trust(turn);
     }
 
-    /// Before the inputs of a turn and on each tick.
+    /// Follows each input that concerns trust, so that the next one already meets its consequences.
     pub(super) fn review_trust(&mut self, turn: &mut Turn<'_>) {
         let is_serving = self.phase == Phase::Serving;
         if !self.trust.needs_review(is_serving) {
@@ -144,17 +152,17 @@ impl Node {
         let (trust, own) = self.split();
         let review = trust.review(own, &connected);
         self.consensus.restrain(review.restraint);
-        self.outputs.extend(review.outputs);
+        turn.effects.extend(review.effects);
         self.cluster.in_doubt = self.trust.members_in_doubt().collect();
 
         if let Some(grounds) = self.trust.due_stop() {
-            turn.halt(why_halted(grounds));
+            turn.halt(Halt::BadData(Box::new(grounds.clone())));
         }
     }
 
     /// Stops this member, because its data is older than the cluster knows it to be.
     pub(super) fn halt_for_loss(&mut self, turn: &mut Turn<'_>, reason: Reason) {
-        turn.halt(why_halted(&self.trust.stop_for_loss(reason)));
+        turn.halt(Halt::BadData(Box::new(self.trust.stop_for_loss(reason))));
     }
 
     /// The errors that Status reports: what this member waits for, and the members that it refuses.
@@ -171,14 +179,5 @@ impl Node {
 
         let refused = self.trust.refused(self.own()).map(|it| Concern::RefusesMember(it.to_string()));
         wait.into_iter().chain(refused)
-    }
-}
-
-/// The text of `Effect::Halt`, whose two endings are a part of the boundary.
-fn why_halted(grounds: &Grounds) -> String {
-    match (&grounds.reason, &grounds.next_step.remedy) {
-        (reason @ Reason::ForcedOut { .. }, _) => format!("{reason}; {FORCED_OUT}"),
-        (reason, Some(Remedy::Replace | Remedy::Rejoin)) => format!("{reason}: {OUTDATED_DATA}"),
-        _ => grounds.to_string(),
     }
 }

@@ -1,7 +1,7 @@
 //! The turn in progress: its time and its effects.
 
 use crate::base::{Instant, MemberId, WaiterId};
-use crate::boundary::{Effect, Note};
+use crate::boundary::{Effect, Halt, Note};
 use crate::peer::{Caller, DataHash, PeerMessage, PeerResponse};
 use crate::read::ReadResult;
 use crate::request::Response;
@@ -27,7 +27,6 @@ impl<'a> Turn<'a> {
         Turn { now, deadline, effects, is_halted: false, abandoned: Vec::new(), sizes: Sizes::default() }
     }
 
-    /// Returns an event for the operator's log.
     pub fn note(&mut self, note: Note) {
         self.effects.push(Effect::Note(note));
     }
@@ -44,7 +43,7 @@ impl<'a> Turn<'a> {
     pub fn reply_to_read(&mut self, caller: Caller, result: ReadResult) {
         match (caller, result) {
             (Caller::Local(waiter), ReadResult::Done(result)) => {
-                self.effects.push(Effect::Reply { waiter, result });
+                self.effects.push(Effect::Reply { waiter, result, is_held: false, full_group: None });
             }
             (Caller::Local(_), ReadResult::Index(_) | ReadResult::NotLeader | ReadResult::Reached) => {
                 unreachable!("only other members and logins receive these results")
@@ -60,9 +59,9 @@ impl<'a> Turn<'a> {
     }
 
     /// Stops this member.
-    pub fn halt(&mut self, why: String) {
+    pub fn halt(&mut self, why: Halt) {
         self.is_halted = true;
-        self.effects.push(Effect::Halt { why });
+        self.effects.push(Effect::Halt(why));
     }
 }
 

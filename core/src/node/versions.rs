@@ -14,7 +14,7 @@ use super::cluster::PING_TICKS;
 use super::pending::Until;
 use super::{Config, Proposals, Turn, View};
 use crate::base::{Instant, MemberId};
-use crate::boundary::{Input, Note};
+use crate::boundary::{Halt, Input, Note};
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::command::Action;
 use crate::peer::PeerMessage;
@@ -76,8 +76,7 @@ impl MemberVersions {
             return;
         }
         if ours < state.versions.cluster {
-            let why = "invalid downgrade; server version is lower than determined cluster version";
-            return turn.halt(format!("{why} ({ours} and {})", state.versions.cluster));
+            return turn.halt(Halt::InvalidDowngrade { own: ours, cluster: state.versions.cluster });
         }
         if state.versions.downgrade.is_some() || state.versions.cluster != ours {
             if consensus.is_leader() {

@@ -115,6 +115,12 @@ impl Consensus {
         self.succession.timing = Some(Timing { heartbeat_ns, stagger_ns });
     }
 
+    pub(crate) fn on_round_trip(&mut self, round_trip_ns: u64) {
+        if let Some(timing) = self.succession.timing {
+            self.order_elections(timing.heartbeat_ns, round_trip_ns);
+        }
+    }
+
     pub(crate) fn has_ordered_elections(&self) -> bool {
         self.succession.timing.is_some()
     }

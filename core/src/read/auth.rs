@@ -3,8 +3,9 @@
 use super::{Query, ReadContext};
 use crate::auth::{Principal, Right};
 use crate::base::LeaseId;
+use crate::changes::ChangesQuery;
 use crate::permit;
-use crate::request::{AuthResponse, Header, Identity, Response};
+use crate::request::{AuthResponse, Header, Identity, RangeRequest, Response};
 use crate::state::State;
 use crate::status::Status;
 
@@ -61,6 +62,19 @@ pub(crate) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContex
             auth.check_admin(principal.user)
         }
         Query::Backup | Query::BackupHistory(_) => auth.check_admin(principal.user),
+        Query::Changes(query) => match &**query {
+            ChangesQuery::Stamps { key, range_end, .. } => {
+                let range = RangeRequest {
+                    key: key.clone(),
+                    range_end: range_end.clone(),
+                    ..RangeRequest::default()
+                };
+                permit::check_range(auth, principal, &range)
+            }
+            // Each user may request the current revision, and so may learn earlier ones too.
+            ChangesQuery::RevisionAt { .. } => auth.check_known(principal),
+            ChangesQuery::Times(_) | ChangesQuery::Trail { .. } => auth.check_admin(principal.user),
+        },
     }
 }
 

@@ -312,6 +312,10 @@ fn start(
         Query::BackupHistory(request) => {
             Err(Progress::Done(read_history(&state.kv, request, sizes).map(Response::BackupHistory)))
         }
+        Query::Changes(query) => {
+            let answer = query.answer(state, state.auth.principal(read.identity.as_ref()));
+            done(Response::Changes { header, answer: Box::new(answer) })
+        }
         Query::Hash => {
             let compact_revision = state.kv.compacted();
             Ok(Run::Hash { run: HashRun::new(state.kv.revision(), compact_revision.0), compact_revision })

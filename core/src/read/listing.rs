@@ -1,8 +1,9 @@
-//! The cost of the responses that are copied from the state in one step: leases, members, users, and parts of backups.
+//! The cost of the responses that are copied from the state in one step: leases, members, users, stamps, and parts of backups.
 //!
 //! One of them may exceed the work of a turn. Its cost ends that turn, so that many of them cannot add up.
 
 use super::Query;
+use crate::changes::{ChangesAnswer, TrailEntry};
 use crate::request::{AuthResponse, Response};
 use crate::state::State;
 use crate::status::Status;
@@ -34,6 +35,15 @@ pub(super) fn cost_bytes(query: &Query, result: &Result<Response, Status>, state
                 permissions.iter().map(|permission| permission.key.len() + permission.range_end.len()),
             ),
             AuthResponse::Done | AuthResponse::Status { .. } | AuthResponse::Token { .. } => 0,
+        },
+        Ok(Response::Changes { answer, .. }) => match &**answer {
+            ChangesAnswer::Stamps { stamps, .. } => stamps.len() as u64 * BYTES_PER_UNIT,
+            ChangesAnswer::Times(times) => times.len() as u64 * BYTES_PER_UNIT,
+            ChangesAnswer::Trail(Ok(page)) => cost_of(page.entries.iter().map(|(entry, _)| match entry {
+                TrailEntry::Key { key, .. } => key.len(),
+                _ => 0,
+            })),
+            ChangesAnswer::Trail(Err(_)) | ChangesAnswer::RevisionAt(_) => 0,
         },
         _ => 0,
     }

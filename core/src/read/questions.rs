@@ -7,6 +7,7 @@ use crate::base::{Instant, MemberId};
 use crate::holdings::Holdings;
 use crate::peer::{Caller, PeerRequest};
 use crate::request::Identity;
+use crate::stamp::ClientAddress;
 
 /// Ticks after which a request without a response is repeated.
 const RETRY_TICKS: u64 = 3;
@@ -51,6 +52,7 @@ pub enum Question {
 pub struct Promotion {
     pub caller: Caller,
     pub identity: Option<Identity>,
+    pub address: Option<ClientAddress>,
     pub id: MemberId,
     pub deadline: Instant,
     /// The member that received the request is not the leader. The request is sent again after the next tick.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{AuthResponse, Backup, Concern, HistoryChunk};
 use crate::base::{Alarm, Header, KeyValue, LeaseId, MemberId};
+use crate::changes::ChangesAnswer;
 use crate::cluster_version::ClusterVersion;
 use crate::members::Member;
 
@@ -146,6 +147,8 @@ pub enum Response {
     Backup { header: Header, backup: Box<Backup> },
     /// Has no header, since it belongs to the `Backup` response.
     BackupHistory(HistoryChunk),
+    /// The answer to `Request::Changes`.
+    Changes { header: Header, answer: Box<ChangesAnswer> },
     /// The result of a request for users and roles.
     Auth { header: Header, answer: AuthResponse },
 }
@@ -174,7 +177,7 @@ macro_rules! header_of {
             | Response::Hash { header, .. }
             | Response::HashKv { header, .. }
             | Response::Downgrade { header, .. }
-            | Response::Backup { header, .. }
+            | Response::Backup { header, .. } | Response::Changes { header, .. }
             | Response::Auth { header, .. } => Some(header),
             Response::MoveLeader | Response::Defragment | Response::BackupHistory(_) => None,
         }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use super::{Own, Peer, Review, Trust};
 use crate::base::{LogIndex, MemberId, Term};
-use crate::boundary::FurtherOutput;
+use crate::boundary::{Effect, Note};
 use crate::conf::ConfCommand;
 use crate::introduction::Introduction;
 use crate::ledger::{Cause, Doubt};
@@ -74,7 +74,7 @@ impl Trust {
             && self.recovery == Recovery::Asking
         {
             self.ledger.current.doubt = None;
-            review.outputs.push(FurtherOutput::DoubtEnded { is_proved: true });
+            review.effects.push(Effect::Note(Note::DoubtEnded { is_proved: true }));
         }
     }
 
@@ -280,7 +280,7 @@ impl Trust {
 
         if !std::mem::replace(&mut self.has_explained, true) || doubt.explanation != explanation {
             doubt.explanation.clone_from(&explanation);
-            review.outputs.push(FurtherOutput::Doubting(explanation));
+            review.effects.push(Effect::Note(Note::Doubting(explanation)));
         }
     }
 
@@ -288,7 +288,7 @@ impl Trust {
         let is_excused = matches!(self.recovery, Recovery::Excused(_));
         self.recovery = if is_proved || is_excused { Recovery::Done } else { Recovery::Asking };
         self.ledger.current.doubt = None;
-        review.outputs.push(FurtherOutput::DoubtEnded { is_proved });
+        review.effects.push(Effect::Note(Note::DoubtEnded { is_proved }));
     }
 
     /// The other voters of the newest membership that any member has applied, and those that any log adds. A

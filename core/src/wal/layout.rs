@@ -338,7 +338,7 @@ impl Layout {
     }
 
     /// Gives up all segments because of a damaged one, so that the next append begins a new one. Returns their last
-    /// frame, for `FurtherInput::DamagedLog`. `None`: the segment was reclaimed while it was being read.
+    /// frame, for `Input::DamagedLog`. `None`: the segment was reclaimed while it was being read.
     pub fn on_damaged(&mut self, damaged: &DamagedSegment) -> Option<Lsn> {
         self.segments.iter().find(|segment| segment.seq == damaged.seq)?;
         self.is_closed = true;

@@ -18,7 +18,7 @@ async fn call_returns_the_reply() {
     let (core_handle, mut inbox) = CoreHandle::new(identity());
     let call = core_handle.call(Credentials::None, Request::Status);
     let serve = async {
-        let Some(Inbound::Call { reply, request: Request::Status, .. }) = inbox.recv().await else {
+        let Some(Inbound::Call(Call { reply, request: Request::Status, .. })) = inbox.recv().await else {
             panic!("expected the call");
         };
         reply.send(Ok(Response::Defragment)).expect("the caller is waiting");
@@ -37,7 +37,7 @@ async fn dropped_call_is_abandoned() {
         _ = call => panic!("there was no reply"),
         () = std::future::ready(()) => {}
     }
-    let Ok(Inbound::Call { waiter, .. }) = inbox.try_recv() else { panic!("expected the call") };
+    let Ok(Inbound::Call(Call { waiter, .. })) = inbox.try_recv() else { panic!("expected the call") };
     let Ok(Inbound::Abandon { waiter: abandoned }) = inbox.try_recv() else { panic!("expected abandon") };
     assert_eq!(waiter, abandoned);
 }
@@ -98,7 +98,7 @@ async fn batcher_combines_calls_and_their_replies() {
     assert_eq!(batch.len(), 3);
     let mut responses = ReplyBatch::default();
     for inbound in batch {
-        let Inbound::Call { reply, .. } = inbound else { panic!("expected calls") };
+        let Inbound::Call(Call { reply, .. }) = inbound else { panic!("expected calls") };
         responses.push(reply, Ok(Response::Defragment));
     }
     tokio::task::yield_now().await;
@@ -125,7 +125,7 @@ async fn batcher_keeps_the_order_of_a_caller() {
     let [
         Inbound::OpenStream { .. },
         Inbound::Stream { op: StreamOp::Close, .. },
-        Inbound::Call { waiter, .. },
+        Inbound::Call(Call { waiter, .. }),
         Inbound::Abandon { waiter: abandoned },
     ] = &all[..]
     else {

@@ -8,7 +8,7 @@ use holdfast_core::Node;
 use tokio::sync::oneshot;
 
 use super::{CoreHandle, Inbound};
-use crate::connection_memory::{Traffic, lock};
+use crate::connection_memory::Traffic;
 
 #[derive(Debug)]
 pub enum UsageRequest {
@@ -44,19 +44,8 @@ impl CoreHandle {
         request: impl FnOnce(oneshot::Sender<T>) -> UsageRequest,
     ) -> Option<T> {
         let (reply, response) = oneshot::channel();
-        lock(&self.shared.usage_requests).push(request(reply));
-
-        // An empty batch wakes the loop.
-        self.send(Inbound::Batch(Vec::new())).ok()?;
-        tokio::select! {
-            biased;
-            response = response => response.ok(),
-            () = self.stopped() => None,
-        }
-    }
-
-    pub fn take_usage_requests(&self) -> Vec<UsageRequest> {
-        std::mem::take(&mut lock(&self.shared.usage_requests))
+        self.send(Inbound::Usage(Box::new(request(reply)))).ok()?;
+        response.await.ok()
     }
 
     /// Finds the users of some connections with new credentials.

@@ -1,20 +1,16 @@
 //! Tells when changes were made, and by whom, for `holdfastctl blame`, `audit` and others.
 
-use holdfast_api::convert;
 use holdfast_api::proto::holdfast::v1::{self as pb, stamp::Lack};
 use holdfast_core::base::{KeyRange, Revision};
-use holdfast_core::changes::{self, NoStamp, Position, TrailEntry};
-use holdfast_core::request::{self as core, RangeRequest};
-use holdfast_core::seen::HistoryId;
-use holdfast_core::stamp::{Author, Cause, Stamp};
-use holdfast_core::state::State;
+use holdfast_core::changes::{
+    ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, NoTrail, Position, ShownStamp, TrailEntry, TrailId,
+    TrailPage,
+};
+use holdfast_core::stamp::{Author, Cause};
 use tonic::{Request, Response, Status};
 
-use super::{call_core, check_root, credentials, mismatched, read_state};
+use super::ask_about_changes;
 use crate::core_handle::CoreHandle;
-
-/// Limit for the changes in a request for stamps.
-const CHANGES_MAX: usize = 1000;
 
 /// Implements the gRPC service `holdfast.v1.Changes`.
 #[derive(Clone, Debug)]
@@ -30,33 +26,25 @@ impl pb::changes_server::Changes for ChangesService {
         let (metadata, extensions, pb::StampsRequest { key, range_end, changes }) = request.into_parts();
         check_changes(&changes, &KeyRange::new(key.clone(), range_end.clone()))?;
 
-        // A count checks the right to read. It asks the leader only if this member lacks one of the revisions.
-        let count = async |serializable| {
-            let (key, range_end) = (key.clone(), range_end.clone());
-            let range =
-                RangeRequest { key, range_end, serializable, count_only: true, ..RangeRequest::default() };
-            match call_core(core_handle, &metadata, &extensions, core::Request::Range(range)).await? {
-                core::Response::Range(range) => Ok::<_, Status>(range.header),
-                other => mismatched("Stamps", &other),
-            }
+        let last_revision = changes.iter().map(|change| change.revision).max();
+        let changes: Vec<_> = changes.into_iter().map(|it| (it.key, Revision(it.revision))).collect();
+        let ask = |is_linearizable| {
+            let (key, range_end, changes) = (key.clone(), range_end.clone(), changes.clone());
+            let query = ChangesQuery::Stamps { key, range_end, changes, is_linearizable };
+            ask_about_changes(core_handle, &metadata, &extensions, query)
         };
-        let mut header = count(true).await?;
-        if changes.iter().any(|change| change.revision > header.revision) {
-            header = count(false).await?;
-        }
 
-        let hides_authors = core_handle.check_root(credentials(&metadata, &extensions)).await.is_err();
-        let stamps = read_state(core_handle, move |state| {
-            let stamp_of = |it: &pb::KeyRevision| changes::stamp_of(state, &it.key, Revision(it.revision));
-            changes.iter().map(stamp_of).collect::<Vec<_>>()
-        });
+        // The leader is asked only if this member lacks one of the revisions.
+        let (header, answer) = match ask(false).await? {
+            (header, _) if last_revision > Some(header.revision) => ask(true).await?,
+            answered => answered,
+        };
+        let ChangesAnswer::Stamps { stamps, hides_authors } = answer else {
+            unreachable!("it has the kind of its query")
+        };
 
-        let mut stamps: Vec<pb::Stamp> = stamps.await?.into_iter().map(stamp_message).collect();
-        if hides_authors {
-            stamps.iter_mut().for_each(|stamp| stamp.author = None);
-        }
-        let header = Some(convert::header(core_handle.identity(), header));
-        Ok(Response::new(pb::StampsResponse { header, stamps, hides_authors }))
+        let stamps = stamps.into_iter().map(stamp_message).collect();
+        Ok(Response::new(pb::StampsResponse { header: Some(header), stamps, hides_authors }))
     }
 
     async fn trail(&self, request: Request<pb::TrailRequest>) -> Result<Response<pb::TrailResponse>, Status> {
@@ -64,19 +52,10 @@ impl pb::changes_server::Changes for ChangesService {
         let (metadata, extensions, pb::TrailRequest { after }) = request.into_parts();
         let after = (!after.is_empty()).then(|| parse_position(&after)).transpose()?;
 
-        // Without this read, a member that is cut off would report for ever that nothing has changed.
-        call_core(core_handle, &metadata, &extensions, core::Request::MemberList { linearizable: true })
-            .await?;
-        let header = check_root(core_handle, &metadata, &extensions).await?;
-
-        let page = read_state(core_handle, move |state| read_page(state, after)).await?;
-        let Some(Page { trail, entries }) = page? else {
-            core_handle.want_time();
-            // Clients repeat a request that is unavailable, and then report only their timeout.
-            return Err(Status::aborted(
-                "holdfast: the trail begins when all members have started, and run a release that records it",
-            ));
-        };
+        let (header, answer) =
+            ask_about_changes(core_handle, &metadata, &extensions, ChangesQuery::Trail { after }).await?;
+        let ChangesAnswer::Trail(page) = answer else { unreachable!("it has the kind of its query") };
+        let TrailPage { trail, entries } = page.map_err(no_trail)?;
 
         let entries = entries.into_iter().map(|(entry, position)| entry_message(entry, trail, position));
         Ok(Response::new(pb::TrailResponse { header: Some(header), entries: entries.collect() }))
@@ -84,8 +63,8 @@ impl pb::changes_server::Changes for ChangesService {
 }
 
 fn check_changes(changes: &[pb::KeyRevision], range: &KeyRange) -> Result<(), Status> {
-    if changes.len() > CHANGES_MAX {
-        return Err(Status::invalid_argument(format!("holdfast: more than {CHANGES_MAX} changes")));
+    if changes.len() > ASKED_MAX {
+        return Err(Status::invalid_argument(format!("holdfast: more than {ASKED_MAX} changes")));
     }
     match changes.iter().position(|change| !range.contains(&change.key)) {
         Some(at) => {
@@ -95,34 +74,17 @@ fn check_changes(changes: &[pb::KeyRevision], range: &KeyRange) -> Result<(), St
     }
 }
 
-/// Identifies the trail of a cluster. Ids repeat after a reinstall, but the first time of the log does not.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct TrailId {
-    began_ms: u64,
-    history: u64,
-}
-
-struct Page {
-    trail: TrailId,
-    entries: Vec<(TrailEntry, Position)>,
-}
-
-/// `None`: the log has no time yet.
-fn read_page(state: &State, after: Option<(TrailId, Position)>) -> Result<Option<Page>, Status> {
-    let Some(beginning) = state.kv.stamps.clock.beginning() else { return Ok(None) };
-    let trail = TrailId {
-        began_ms: beginning.unix_ms.cast_unsigned(),
-        history: state.seen.epoch(HistoryId::FOUNDER),
-    };
-
-    let (earlier_trail, position) = after.unwrap_or((trail, Position::FIRST));
-    if earlier_trail != trail || !position.is_within(state) {
-        return Err(Status::failed_precondition(
+fn no_trail(why: NoTrail) -> Status {
+    match why {
+        // Clients repeat a request that is unavailable, and then report only their timeout.
+        NoTrail::NotBegun => Status::aborted(
+            "holdfast: the trail begins when all members have started, and run a release that records it",
+        ),
+        NoTrail::ForeignPosition => Status::failed_precondition(
             "holdfast: the position is from another cluster, or from before a restore, a forced start, a return to an \
              older copy or a move to etcd",
-        ));
+        ),
     }
-    Ok(Some(Page { trail, entries: changes::trail(state, position) }))
 }
 
 fn position_text(TrailId { began_ms, history }: TrailId, position: Position) -> String {
@@ -161,13 +123,13 @@ fn entry_message(entry: TrailEntry, trail: TrailId, position: Position) -> pb::T
     match entry {
         TrailEntry::Key { revision, key, is_deletion, stamp } => {
             message.revision = revision.0;
-            message.stamp = Some(stamp_message(stamp.ok_or(NoStamp::NotRecorded)));
+            message.stamp = Some(stamp_message(stamp.map(ShownStamp::from).ok_or(NoStamp::NotRecorded)));
             message.operation = if is_deletion { "delete" } else { "put" }.to_owned();
             message.key = key.to_vec().into();
         }
         TrailEntry::Admin(change) => {
             message.revision = change.revision.0;
-            message.stamp = Some(stamp_message(Ok(change.stamp)));
+            message.stamp = Some(stamp_message(Ok(change.stamp.into())));
             message.operation = change.operation;
             message.details = change.details.into_iter().map(|it| detail(&it.name, it.value)).collect();
         }
@@ -188,9 +150,9 @@ fn entry_message(entry: TrailEntry, trail: TrailId, position: Position) -> pb::T
     message
 }
 
-fn stamp_message(stamp: Result<Stamp, NoStamp>) -> pb::Stamp {
+fn stamp_message(stamp: Result<ShownStamp, NoStamp>) -> pb::Stamp {
     let (unix_ms, author) = match stamp {
-        Ok(Stamp { unix_ms, author, .. }) => (unix_ms.ok_or(Lack::WrongClock), Some(author_message(author))),
+        Ok(ShownStamp { unix_ms, author }) => (unix_ms.ok_or(Lack::WrongClock), author.map(author_message)),
         Err(NoStamp::NotRecorded) => (Err(Lack::NotRecorded), None),
         Err(NoStamp::NoSuchChange) => (Err(Lack::Compacted), None),
     };

@@ -4,15 +4,16 @@ mod revision_at;
 
 use holdfast_api::proto::holdfast::v1 as pb;
 use holdfast_core::base::Revision;
-use holdfast_core::changes;
+use holdfast_core::changes::{ASKED_MAX, ChangesAnswer, ChangesQuery};
 use tonic::{Request, Response, Status};
 
-use super::{check_root, check_user, read_state};
+use self::revision_at::TimeQuestion;
+use super::{ask_about_changes, check_root};
 use crate::core_handle::CoreHandle;
 use crate::journal::{JournalOwner, JournalRequest, Moment};
 
 /// Limit for the leases, and for the revisions, that a request for the timeline names.
-const SELECTED_MAX: usize = 1000;
+const SELECTED_MAX: usize = ASKED_MAX;
 
 /// Implements the gRPC service `holdfast.v1.Journal`.
 #[derive(Clone, Debug)]
@@ -39,11 +40,9 @@ impl pb::journal_server::Journal for JournalService {
     ) -> Result<Response<pb::RevisionAtResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
         let pb::RevisionAtRequest { unix_ms, client_unix_ms } = request;
-        // Each user may request the current revision, and so may see earlier ones too. Access to the keys at a revision
-        // is checked when they are read.
-        let header = Some(check_user(&self.core_handle, &metadata, &extensions).await?);
-        let Moment { unix_ms, revision } =
-            revision_at::find(&self.core_handle, &self.journal, unix_ms, client_unix_ms).await?;
+        let question = TimeQuestion { core_handle: &self.core_handle, metadata, extensions, unix_ms };
+        let (header, Moment { unix_ms, revision }) = question.answer(&self.journal, client_unix_ms).await?;
+        let header = Some(header);
         Ok(Response::new(pb::RevisionAtResponse { header, revision, unix_ms }))
     }
 
@@ -75,20 +74,17 @@ impl pb::journal_server::Journal for JournalService {
                 "holdfast: more than {SELECTED_MAX} leases or revisions"
             )));
         }
-        let revisions = request.revisions.clone();
+        let revisions = request.revisions.iter().copied().map(Revision).collect::<Vec<_>>();
         let response = self.journal.request(|reply| JournalRequest::Timeline { request, reply }).await;
         let mut response = response.ok_or_else(no_journal)?;
 
         // The times of the log are exact, but earlier and compacted revisions have none.
         if !revisions.is_empty() {
-            let stamps = read_state(&self.core_handle, move |state| {
-                revisions
-                    .iter()
-                    .map(|it| changes::stamp_of_revision(state, Revision(*it)))
-                    .collect::<Vec<_>>()
-            });
-            for (unix_ms, stamp) in response.revision_unix_ms.iter_mut().zip(stamps.await?) {
-                *unix_ms = stamp.map_or(*unix_ms, |stamp| stamp.unix_ms.unwrap_or(0));
+            let query = ChangesQuery::Times(revisions);
+            let (_, answer) = ask_about_changes(&self.core_handle, &metadata, &extensions, query).await?;
+            let ChangesAnswer::Times(times) = answer else { unreachable!("it has the kind of its query") };
+            for (unix_ms, logged_ms) in response.revision_unix_ms.iter_mut().zip(times) {
+                *unix_ms = logged_ms.map_or(*unix_ms, |logged_ms| logged_ms.unwrap_or(0));
             }
         }
         Ok(Response::new(pb::TimelineResponse {

@@ -145,6 +145,7 @@ impl<S> Drop for KeepAliveStream<S> {
 
 #[cfg(all(test, not(madsim)))]
 mod tests {
+    use crate::core_handle::Call;
     use futures_util::stream;
     use holdfast_api::clock::WallClock;
     use holdfast_core::base::{ClusterId, MemberId};
@@ -170,7 +171,7 @@ mod tests {
 
     fn take_calls(inbox: &mut Inbox) -> Vec<(LeaseId, Reply)> {
         let call = |inbound| match inbound {
-            Inbound::Call { request: Request::LeaseKeepAlive { id }, reply, .. } => (id, reply),
+            Inbound::Call(Call { request: Request::LeaseKeepAlive { id }, reply, .. }) => (id, reply),
             other => panic!("{other:?}"),
         };
         std::iter::from_fn(|| inbox.try_recv().ok()).map(call).collect()

@@ -16,6 +16,7 @@ use holdfast_core::request::{
     PutResponse, RangeRequest, RangeResponse, Request, Response, Secret, StatusResponse, TxnResponse,
 };
 use holdfast_core::status::Status;
+use holdfast_net::core_handle::Call;
 use holdfast_net::core_handle::{Inbound, Inbox, Reply, ServerInfo};
 use holdfast_net::proto::holdfast::v1::ClientsResponse;
 use tokio::sync::mpsc;
@@ -78,7 +79,7 @@ struct FakeNode {
 impl FakeNode {
     fn on_inbound(&mut self, inbound: Inbound) {
         match inbound {
-            Inbound::Call { waiter, credentials, request, reply, .. } => {
+            Inbound::Call(Call { waiter, credentials, request, reply, .. }) => {
                 match self.response_to(credentials, request) {
                     Some(result) => {
                         reply.send(result).ok();
@@ -99,6 +100,7 @@ impl FakeNode {
                 self.on_op(stream, &op);
                 self.events.send(NodeEvent::Op(op)).ok();
             }
+            Inbound::Usage(_) => unreachable!("no test asks for the usage"),
             Inbound::Clients { reply } => {
                 reply.send(ClientsResponse::default()).ok();
             }

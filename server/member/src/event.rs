@@ -2,37 +2,15 @@
 
 use std::io;
 
-use holdfast_core::base::{LogIndex, Lsn};
-use holdfast_core::boundary::EtcdDifference;
-use holdfast_core::boundary::PastRevision;
-use holdfast_core::request::Secret;
+use holdfast_core::Input;
 use thiserror::Error;
 
 /// Messages from other threads of this process to the core loop.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all events are inputs")]
 pub enum Event {
-    /// All log frames up to this one are on stable storage.
-    Persisted(Lsn),
-    /// A step of the checkpoint was written, or failed.
-    Checkpointed {
-        ok: bool,
-    },
-    /// The checkpoint at this index is damaged.
-    CheckpointDamaged(LogIndex),
-    /// The result of `Effect::HashPassword`.
-    PasswordHashed {
-        job: u64,
-        hash: Secret,
-    },
-    PasswordChecked {
-        job: u64,
-        fits: bool,
-        entropy: u128,
-    },
-    /// How this member differs from those that run etcd.
-    ComparedWithEtcd(Option<EtcdDifference>),
-    /// Past revisions with their times, which the journal has recorded.
-    Recalled(Vec<PastRevision>),
+    /// The completion of an effect, or a finding of a worker.
+    Input(Input),
     /// The disk has failed. Nothing may be acknowledged after this event.
     DiskFailed(DiskFailure),
     /// The process is shutting down.
@@ -45,6 +23,8 @@ pub enum Event {
 pub enum DiskFailure {
     #[error("cannot write the log: {operation}: {error}")]
     Write { operation: String, error: io::Error },
+    #[error("cannot read the received snapshot {path}: {error}")]
+    ReadSnapshot { path: String, error: io::Error },
     /// The thread with this description is gone.
     #[error("{0} has ended unexpectedly")]
     WorkerEnded(&'static str),

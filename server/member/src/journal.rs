@@ -136,7 +136,7 @@ impl JournalWriter {
     }
 
     /// Requests the revisions at these ages from the journal, if there is one. The core loop receives them as
-    /// `Event::Recalled`.
+    /// `Input::Recalled`.
     pub fn recall(&self, ages_ns: Vec<u64>, events: mpsc::UnboundedSender<event::Event>) {
         if !ages_ns.is_empty() {
             self.write(|| JournalEntry::Recall { ages_ns, events });

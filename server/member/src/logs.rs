@@ -41,7 +41,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
 
-use crate::config::{LogFormat, LogLevel, LogOutput, LogSettings};
+use crate::config::{LogLevel, LogOutput, LogSettings};
 
 /// Target of events after which the process ends. `tracing` has no level above error; events with this target are
 /// written with the level `fatal`, and are the only ones that `--log-level=fatal` allows.

@@ -9,10 +9,12 @@ pub mod damage;
 #[cfg(not(madsim))]
 mod etcd_comparison;
 mod exit_reason;
+mod inbox;
 mod lease_owners;
 mod memory;
 mod observed_node;
-pub(crate) mod options;
+mod observers;
+mod options;
 pub mod passwords;
 mod quotas;
 mod recording;

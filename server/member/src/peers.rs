@@ -15,7 +15,7 @@ pub mod unreachable_reporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 use holdfast_core::base::MemberId;
 use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
@@ -82,18 +82,18 @@ impl Peers {
     }
 
     /// The evidence that the process of a member has ended, if there is any.
-    pub fn evidence_of_end(&self, member: MemberId) -> Option<FurtherInput> {
+    pub fn evidence_of_end(&self, member: MemberId) -> Option<Input> {
         let outbox = &self.links.get(&member)?.outboxes.messages;
-        let silence = outbox.take_silence().then_some(FurtherInput::PeerDisconnected(member));
-        outbox.has_peer_ended().then_some(FurtherInput::PeerEnded(member)).or(silence)
+        let silence = outbox.take_silence().then_some(Input::PeerDisconnected(member));
+        outbox.has_peer_ended().then_some(Input::PeerEnded(member)).or(silence)
     }
 
     /// The longest round trip to a member in whole milliseconds, if it has changed.
-    pub fn take_round_trip(&mut self) -> Option<FurtherInput> {
+    pub fn take_round_trip(&mut self) -> Option<Input> {
         let longest = self.links.values().map(|link| link.outboxes.messages.round_trip()).max()?;
         let round_trip_ns = longest.as_millis() as u64 * 1_000_000;
         let has_changed = std::mem::replace(&mut self.round_trip_ns, round_trip_ns) != round_trip_ns;
-        has_changed.then_some(FurtherInput::OrderedElections { round_trip_ns })
+        has_changed.then_some(Input::RoundTrip { longest_ns: round_trip_ns })
     }
 
     /// Performs `Effect::Connect`.

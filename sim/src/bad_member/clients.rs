@@ -66,11 +66,7 @@ impl Clients {
 
     fn call(&mut self, call: Call, request: Request) -> Input {
         self.calls.push(if self.are_unchecked { Call::Change } else { call });
-        Input::Client {
-            waiter: WaiterId(self.calls.len() as u64 - 1),
-            credentials: Credentials::None,
-            request,
-        }
+        Input::client(WaiterId(self.calls.len() as u64 - 1), Credentials::None, request)
     }
 
     pub fn on_response(&mut self, m: usize, waiter: WaiterId, response: Response) {

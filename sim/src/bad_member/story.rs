@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 use holdfast_core::ledger::{self, Ledger};
 
 use super::machine::Machine;
@@ -293,7 +293,7 @@ pub fn accept_loss(world: &mut World, m: usize) {
     let doubt =
         Ledger::decode(contents.into()).expect("it is intact").doubt().expect("it has a doubt").clone();
 
-    machine.process.as_mut().expect("it waits").node.pass(FurtherInput::LossAccepted(doubt.id));
+    machine.process.as_mut().expect("it waits").inputs.push(Input::LossAccepted(doubt.id));
     world.log(|| format!("the operator accepts the loss of m{m}: {}", doubt.explanation));
 }
 

@@ -6,7 +6,7 @@ use holdfast_core::base::{Lsn, MemberId};
 use holdfast_core::boundary::Note;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::{Effect, FurtherInput, Input, Instant, Node};
+use holdfast_core::{Effect, Input, Instant, Node};
 
 use super::clients::Clients;
 use super::machine::{Exit, Machine, OBJECTION_NS};
@@ -275,7 +275,7 @@ impl World {
             if let Some(process) = &mut self.machines[m].process
                 && self.clocks == Clocks::Right
             {
-                process.node.pass(FurtherInput::WallClock(true_ms(now.0)));
+                process.inputs.push(Input::WallClock(true_ms(now.0)));
             }
 
             let effects = self.machines[m].take_turn(now, self.step.is_multiple_of(TICK));
@@ -314,9 +314,11 @@ impl World {
                     messages.push_back(Input::Peer { from, message });
                 }
             }
-            Effect::Reply { waiter, result: Ok(response) } => self.clients.on_response(m, waiter, response),
+            Effect::Reply { waiter, result: Ok(response), .. } => {
+                self.clients.on_response(m, waiter, response)
+            }
             Effect::Note(Note::BecameLeader { term }) => self.log(|| format!("m{m} leads in term {term}")),
-            Effect::Halt { why } => {
+            Effect::Halt(why) => {
                 self.log(|| format!("m{m} stops: {why}"));
                 require!(
                     "halt",
@@ -419,7 +421,7 @@ impl World {
                 self.sightings.entry((from, to)).or_default().insert(self.step, frame);
             }
             let receiver = self.machines[to].process.as_mut().expect("it is running");
-            receiver.node.pass(FurtherInput::Introduced(Box::new(introduction)));
+            receiver.inputs.push(Input::Introduced(Box::new(introduction)));
         }
         is_accepted
     }
@@ -427,7 +429,7 @@ impl World {
     fn mistake_for_successor(&mut self, from: usize, to: usize) {
         let introduction = self.node(from).expect("it is running").introduction(self.machines[to].listed_id);
         let receiver = self.machines[to].process.as_mut().expect("it is running");
-        receiver.node.pass(FurtherInput::MistakenForAnother(Box::new(introduction)));
+        receiver.inputs.push(Input::MistakenForAnother(Box::new(introduction)));
     }
 
     fn may_meet(&self, m: usize, other: usize) -> bool {

@@ -33,6 +33,7 @@ mod work;
 
 use std::collections::BTreeMap;
 
+use holdfast_core::Effect;
 use holdfast_core::base::Instant;
 use holdfast_core::base::{LogIndex, MemberId, WaiterId};
 use holdfast_core::boundary::{EtcdDifference, Input, Note};
@@ -242,8 +243,8 @@ impl Checks {
     }
 
     /// Records and checks the state of a member after a turn.
-    pub fn observe_turn(&mut self, env: &mut Environment, machines: &Machines, m: usize) {
-        self.note_work(machines, m);
+    pub fn observe_turn(&mut self, env: &mut Environment, machines: &Machines, m: usize, effects: &[Effect]) {
+        self.note_work(machines, m, effects);
         self.note_state_version(machines, m);
         self.note_state_size(env, machines, m);
         self.note_revision(env, machines, m);

@@ -100,7 +100,7 @@ impl ProcessChecks {
 impl Before<'_> {
     /// The request of an input, if the node admits it at once. One with a token may first wait for entries.
     fn prompt_request<'a>(&self, input: &'a Input) -> Option<(WaiterId, &'a Request)> {
-        let Input::Client { waiter, request, credentials } = input else { return None };
+        let Input::Client { waiter, request, credentials, .. } = input else { return None };
         let may_wait = !matches!(credentials, Credentials::None | Credentials::Certificate(_));
         (self.is_booted && !may_wait).then_some((*waiter, request))
     }
@@ -132,7 +132,9 @@ impl After<'_> {
     /// The error with which the turn responds to a request.
     fn refusal(&self, waiter: WaiterId) -> Option<Status> {
         self.turn.effects.iter().find_map(|effect| match effect {
-            Effect::Reply { waiter: answered, result: Err(status) } if *answered == waiter => Some(*status),
+            Effect::Reply { waiter: answered, result: Err(status), .. } if *answered == waiter => {
+                Some(*status)
+            }
             _ => None,
         })
     }

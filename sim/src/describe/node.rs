@@ -116,7 +116,18 @@ pub fn note(m: &str, note: &Note, name: impl Fn(MemberId) -> String) -> Option<S
         | Note::Published { .. } => {
             return None;
         }
-        Note::CompactionHash { .. } | Note::Comparing { .. } | Note::Compared { .. } => return None,
+        Note::CompactionHash { .. }
+        | Note::Comparing { .. }
+        | Note::Compared { .. }
+        | Note::EntryApplied(_)
+        | Note::LeaseEnded(_)
+        | Note::FreeingSpace { .. }
+        | Note::LeaderEnded(_)
+        | Note::LeaderDisconnected(_)
+        | Note::SlowDisk { .. }
+        | Note::Doubting(_)
+        | Note::DoubtEnded { .. }
+        | Note::LogRepaired => return None,
     };
     Some(text)
 }

@@ -467,6 +467,7 @@ fn collect_needs(request: &Request, needs: &mut Vec<Need>) {
             }
         }
         Request::LeaseLeases => needs.push(Need::Authenticated),
+        Request::Changes(_) => unreachable!("only the small world `stamps` asks about changes"),
         Request::Hash | Request::HashKv { .. } | Request::Defragment | Request::MoveLeader { .. } => {
             needs.push(Need::Root);
         }

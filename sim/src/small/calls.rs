@@ -6,7 +6,7 @@ use holdfast_core::request::{
     CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use holdfast_core::{Credentials, FurtherInput, Input, Request, Response, Status, WaiterId};
+use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
 
 use super::cluster::{Cluster, Due, RECOVERY_NS};
 use super::{Outcome, ms, require};
@@ -204,10 +204,10 @@ impl Cluster {
         let input = Input::Client {
             waiter: call.waiter,
             credentials: call.credentials.clone(),
+            address: Some(address_of(number as u64)),
             request: call.request.clone(),
         };
-        let Call { member: m, waiter, .. } = *call;
-        self.driver(m).node.pass(FurtherInput::Sender(waiter, address_of(number as u64)));
+        let m = call.member;
         self.driver(m).accept(input);
     }
 

@@ -8,11 +8,11 @@ use holdfast_core::disk::{BLOCK_LEN, DiskOp};
 use holdfast_core::driver::{Disk, Driver, Setup};
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::state::STATE_VERSION;
-use holdfast_core::{FurtherOutput, Instant, Request, Response};
+use holdfast_core::{Instant, Request, Response};
 use holdfast_scenarios::Damage;
 
 use super::calls::delete;
-use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS, Reported};
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS};
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
@@ -30,8 +30,8 @@ fn configure(member: &mut Member, rng: &mut Rng) {
     limits.log_tail_bytes_max = 2 << 10;
     limits.work_max = rng.log_between(5, 100) as u32;
 
-    member.setup.sizes.record_bytes_max = 1 << 10;
-    member.setup.sizes.record_leases_max = 2;
+    member.setup.options.testing.sizes.record_bytes_max = 1 << 10;
+    member.setup.options.testing.sizes.record_leases_max = 2;
     member.step_ns = rng.log_between(MS, 30 * MS);
     member.turn_ns = rng.log_between(MS / 20, MS);
 }
@@ -321,10 +321,11 @@ fn check_repaired(cluster: &mut Cluster, m: usize, reported: &[String]) -> Outco
 
 /// Whether the log may not reach back to the older checkpoint. Only a snapshot and the repair of the log cause that.
 fn may_have_gap(cluster: &Cluster, m: usize) -> bool {
-    cluster.reports.iter().filter(|report| report.member == m).any(|report| {
-        use Reported::{Note as Noted, Output};
-        matches!(report.what, Noted(Note::SnapshotReceiving { .. }) | Output(FurtherOutput::LogRepaired))
-    })
+    cluster
+        .reports
+        .iter()
+        .filter(|report| report.member == m)
+        .any(|report| matches!(report.note, Note::SnapshotReceiving { .. } | Note::LogRepaired))
 }
 
 /// The member starts from its older checkpoint, and has two intact ones again after its next.

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::MemberId;
+use holdfast_core::boundary::Eviction;
 use holdfast_core::boundary::Note;
 use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::{Effect, FurtherInput, FurtherOutput, Instant, Node};
+use holdfast_core::{Effect, Input, Instant, Node};
 
 use super::calls::{Calls, number_of};
 use super::load::Load;
@@ -134,13 +135,7 @@ pub(super) enum Due {
 pub struct Report {
     pub at_ns: u64,
     pub member: usize,
-    pub what: Reported,
-}
-
-#[derive(Debug)]
-pub enum Reported {
-    Note(Note),
-    Output(FurtherOutput),
+    pub note: Note,
 }
 
 impl Member {
@@ -335,10 +330,7 @@ impl Cluster {
     /// The notes of all members since a time.
     pub fn notes(&self, since_ns: u64) -> impl Iterator<Item = (&Report, &Note)> {
         let first = self.reports.partition_point(|report| report.at_ns < since_ns);
-        self.reports[first..].iter().filter_map(|report| match &report.what {
-            Reported::Note(note) => Some((report, note)),
-            Reported::Output(_) => None,
-        })
+        self.reports[first..].iter().map(|report| (report, &report.note))
     }
 
     /// Waits until all running members serve, and follow one leader. Returns that leader.
@@ -427,7 +419,7 @@ impl Cluster {
         }
 
         let has_inputs = has_tick || !driver.inputs.is_empty();
-        driver.node.pass(FurtherInput::WallClock(true_ms(now.0) + member.clock_ahead_ms));
+        driver.inputs.push(Input::WallClock(true_ms(now.0) + member.clock_ahead_ms));
         driver.take_turn(disk, now, has_tick);
         self.transcript.on_turn(now.0, driver.effects.list.len());
 
@@ -475,26 +467,24 @@ impl Cluster {
     }
 
     fn perform_turn(&mut self, m: usize) -> Outcome {
-        let driver = self.driver(m);
-        let effects = std::mem::take(&mut driver.effects.list);
-        let outputs = std::mem::take(&mut driver.outputs);
-
-        for effect in effects {
+        for effect in std::mem::take(&mut self.driver(m).effects.list) {
             match effect {
                 Effect::Append { frames, .. } => {
                     self.members[m].written.log_bytes += holdfast_core::disk::round_up(frames.len() as u64);
                 }
                 Effect::Checkpoint(step) => self.on_checkpoint_step(m, &step)?,
-                Effect::Reply { waiter, result } => self.on_reply(m, waiter, result)?,
+                Effect::Reply { waiter, result, .. } => self.on_reply(m, waiter, result)?,
                 Effect::Deliver { stream, response } => self.on_watch_response(stream, &response)?,
                 Effect::Send { to, message } => self.send_message(m, to, message),
                 Effect::Disconnect { member } => self.members[m].disconnected.extend([member]),
+                Effect::Evict(eviction) => self.evict(m, eviction)?,
+                Effect::Note(Note::EntryApplied(_)) => {}
                 Effect::Note(note) => self.on_note(m, note)?,
-                Effect::Halt { why } => return self.on_halt(m, why),
+                Effect::Halt(why) => return self.on_halt(m, why.to_string()),
                 _ => {}
             }
         }
-        outputs.into_iter().try_for_each(|output| self.on_output(m, output))
+        Ok(())
     }
 
     fn on_note(&mut self, m: usize, note: Note) -> Outcome {
@@ -511,28 +501,24 @@ impl Cluster {
             }
             Note::SnapshotSending { index, .. } => self.compare_state(m, index.0)?,
             Note::CheckpointWritten { index } => self.check_written(m, index)?,
+            Note::LogRepaired => self.check_repaired_log(m)?,
             Note::DataDiffers { .. } | Note::PeerRefused { .. } => {
                 require!("corruption", "small-false-accusation", false, "m{m} reports {note:?}");
             }
             _ => {}
         }
-        self.reports.push(Report { at_ns: self.now_ns, member: m, what: Reported::Note(note) });
+        self.reports.push(Report { at_ns: self.now_ns, member: m, note });
         Ok(())
     }
 
-    fn on_output(&mut self, m: usize, output: FurtherOutput) -> Outcome {
-        use FurtherOutput::*;
-        match output {
-            EntryApplied(_) | StoreLedger(_) | ReadCheckpoint { .. } | ResponseHeld(_) => return Ok(()),
-            UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
-            ObstructingResponse(waiter) => self.drop_response(number_of(waiter)),
-            UnreadStream(stream) => self.on_unread_stream(m, stream)?,
-            LogRepaired => self.check_repaired_log(m)?,
-            MemoryWanted(bytes) => self.update_account(m, Some(bytes)),
-            _ => {}
+    fn evict(&mut self, m: usize, eviction: Eviction) -> Outcome {
+        self.log(|| format!("m{m}: {eviction:?}"));
+        match eviction {
+            Eviction::UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
+            Eviction::ObstructingResponse(waiter) => self.drop_response(number_of(waiter)),
+            Eviction::UnreadStream(stream) => self.on_unread_stream(m, stream)?,
+            Eviction::MemoryWanted(bytes) => self.update_account(m, Some(bytes)),
         }
-        self.log(|| format!("m{m}: {output:?}"));
-        self.reports.push(Report { at_ns: self.now_ns, member: m, what: Reported::Output(output) });
         Ok(())
     }
 

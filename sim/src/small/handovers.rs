@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::EtcdDifference;
-use holdfast_core::{FurtherInput, Request, Status};
+use holdfast_core::{Input, Request, Status};
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, REQUEST_NS};
 use super::{Outcome, ms, require};
@@ -171,7 +171,7 @@ fn hand_over_to_unwilling_voters(cluster: &mut Cluster, leader: usize) -> Outcom
     let unwilling: Vec<usize> =
         others(cluster, &[leader]).into_iter().filter(|m| Some(*m) != willing).collect();
     let tell = |cluster: &mut Cluster, difference| {
-        unwilling.iter().for_each(|m| cluster.driver(*m).pass(FurtherInput::ComparedWithEtcd(difference)));
+        unwilling.iter().for_each(|m| cluster.driver(*m).inputs.push(Input::ComparedWithEtcd(difference)));
     };
 
     tell(cluster, Some(EtcdDifference::Members));
@@ -217,7 +217,7 @@ fn hand_over_alone(cluster: &mut Cluster, leader: usize) -> Outcome<Cost> {
 fn abandon_handover(cluster: &mut Cluster, leader: usize) -> Outcome<Cost> {
     let unwilling = others(cluster, &[leader]);
     let tell = |cluster: &mut Cluster, difference| {
-        unwilling.iter().for_each(|m| cluster.driver(*m).pass(FurtherInput::ComparedWithEtcd(difference)));
+        unwilling.iter().for_each(|m| cluster.driver(*m).inputs.push(Input::ComparedWithEtcd(difference)));
     };
 
     tell(cluster, Some(EtcdDifference::Members));

@@ -51,7 +51,7 @@ pub fn scaled_sizes() -> Sizes {
 pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
     let setup = &mut member.setup;
     setup.options.memory_limit_bytes = Some(limit_bytes);
-    setup.sizes = scaled_sizes();
+    setup.options.testing.sizes = scaled_sizes();
 
     let limits = &mut setup.config.limits;
     limits.append_bytes_max = 16 << 10;

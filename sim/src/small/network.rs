@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::Input;
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::{FurtherInput, Input};
 
 use super::cluster::{Cluster, Due};
 use crate::plan::SECOND;
@@ -138,7 +138,7 @@ impl Cluster {
         let Some(driver) = &mut self.members[m].driver else { return };
         driver.inputs.push(Input::Unreachable { member: of });
         if has_ended {
-            driver.pass(FurtherInput::PeerEnded(of));
+            driver.inputs.push(Input::PeerEnded(of));
         }
     }
 

@@ -6,7 +6,7 @@ use holdfast_core::clients::{
     Account, Answer, ConnectionId, Decision, Grant, InNode, Kind, MemoryHolder, Need, Scale,
 };
 use holdfast_core::memory::ProgramMemory;
-use holdfast_core::{FurtherInput, Instant, Status};
+use holdfast_core::{Input, Instant, Status};
 
 use super::calls::{NEVER, number_of};
 use super::cluster::{Cluster, REQUEST_NS};
@@ -77,7 +77,7 @@ impl Cluster {
         let member = &mut self.members[m];
         let (Some(ports), Some(driver)) = (&mut member.ports, &mut member.driver) else { return };
 
-        let node = &mut driver.node;
+        let node = &driver.node;
         let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
         for (holder, held) in node.client_memory() {
             let (client, reading_ns) = match holder {
@@ -107,7 +107,7 @@ impl Cluster {
         program.connection_bytes = account.total().connection_bytes();
         program.buffer_bytes = account.total().buffer_bytes();
         program.largest_client_bytes = account.reclaimable_bytes();
-        node.pass(FurtherInput::ProgramMemory(program));
+        driver.inputs.push(Input::ProgramMemory(program));
     }
 
     /// Does what the account has decided since the last turn.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_core::quotas::QuotaRules;
 use holdfast_core::request::{AuthRequest, CompactRequest, Secret};
-use holdfast_core::{FurtherInput, Request, Response, Status};
+use holdfast_core::{Input, Request, Response, Status};
 
 use super::calls::{delete, get, list};
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
@@ -219,7 +219,7 @@ impl Tenants<'_> {
         self.quota_bytes = self.cluster.rng.between(5000, 20_000);
         for m in self.cluster.running() {
             self.cluster.members[m].setup.options.prefix_quotas = Some(rules(self.quota_bytes));
-            self.cluster.driver(m).pass(FurtherInput::PrefixQuotas(rules(self.quota_bytes)));
+            self.cluster.driver(m).inputs.push(Input::PrefixQuotas(rules(self.quota_bytes)));
         }
         self.cluster.put(0, "team/large/key", 100, "its prefix has room")?;
         let _may_be_compacted = self.cluster.await_reply(compaction)?;

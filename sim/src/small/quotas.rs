@@ -3,10 +3,10 @@
 
 use holdfast_core::boundary::Note;
 use holdfast_core::request::{Alarm, StatusResponse};
-use holdfast_core::{FurtherOutput, Request, Response, Status};
+use holdfast_core::{Request, Response, Status};
 
 use super::calls::{delete, get};
-use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, RECOVERY_NS, Reported};
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, RECOVERY_NS};
 use super::load::PREFIX;
 use super::memory::{LIMIT_BYTES, limit_memory};
 use super::{Outcome, ms, require};
@@ -92,10 +92,7 @@ fn update_few_keys(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
     let mut used_bytes_max = 0;
     let has_compacted = cluster.pass_until(RECOVERY_NS, |cluster| {
         used_bytes_max = used_bytes_max.max(smallest.used_bytes(cluster));
-        cluster
-            .reports
-            .last()
-            .is_some_and(|it| matches!(it.what, Reported::Output(FurtherOutput::FreeingSpace { .. })))
+        cluster.reports.last().is_some_and(|it| matches!(it.note, Note::FreeingSpace { .. }))
     })?;
 
     // The leader compacts at 80 %, and a follower at 90 %.
@@ -120,7 +117,7 @@ fn update_few_keys(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
 /// Checks that each compaction has kept what was written within the retention.
 fn check_retention(cluster: &Cluster, since_ns: u64) -> Outcome {
     for report in cluster.reports.iter().filter(|report| report.at_ns >= since_ns) {
-        let Reported::Output(FurtherOutput::FreeingSpace { revision, .. }) = report.what else { continue };
+        let Note::FreeingSpace { revision, .. } = report.note else { continue };
         let young = cluster.calls.list.iter().filter(|call| call.sent_ns + RETENTION_NS > report.at_ns);
         let puts = young.filter_map(|call| match call.response()? {
             Response::Put(put) => Some(put.header.revision),

@@ -5,13 +5,15 @@ mod truth;
 
 use std::ops::Range;
 
+use holdfast_core::Request;
+use holdfast_core::Response;
 use holdfast_core::base::LeaseId;
-use holdfast_core::changes::{self, Position, TrailEntry};
+use holdfast_core::changes::{ChangesAnswer, ChangesQuery, Position, TrailEntry, TrailId, TrailPage};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{AuthRequest, LeaseGrantRequest, PutRequest, Secret};
 use holdfast_core::state::{STAMPS_SINCE, STATE_VERSION};
-use holdfast_core::{FurtherInput, Request};
 
+use super::calls::Call;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::{Outcome, require};
 use crate::plan::{MS, SECOND};
@@ -39,8 +41,9 @@ struct Script<'a> {
     /// What the auditor has received, and where it continues.
     trail: Vec<TrailEntry>,
     position: Position,
-    /// The revisions that members have named for some times, whatever their state was.
-    answers: Vec<(i64, i64)>,
+    /// The auditor's open call.
+    trail_call: Option<usize>,
+    trail_id: Option<TrailId>,
 }
 
 pub fn run(cluster: &mut Cluster) -> Outcome {
@@ -56,7 +59,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         member.setup.config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
         member.setup.config.limits.log_lag_bytes_max = member.setup.config.limits.log_tail_bytes_max;
         member.setup.config.limits.checkpoint_log_bytes_min = *rng.pick(&[64 << 10, 1 << 20]);
-        member.setup.sizes.record_bytes_max = *rng.pick(&[100, 64 << 10]);
+        member.setup.options.testing.sizes.record_bytes_max = *rng.pick(&[100, 64 << 10]);
     })?;
     let mut script = Script {
         cluster,
@@ -68,7 +71,8 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         added_roles: Vec::new(),
         trail: Vec::new(),
         position: Position::FIRST,
-        answers: Vec::new(),
+        trail_call: None,
+        trail_id: None,
     };
 
     script.add_users()?;
@@ -234,29 +238,40 @@ impl Script<'_> {
     /// The auditor continues at any member, and each is asked for the revision at some time.
     fn ask_members(&mut self) {
         let m = self.cluster.other_than(&[]);
-        self.follow_trail(m);
+        self.take_trail_page();
+        self.trail_call = Some(self.ask_for_trail(m));
 
         for m in self.cluster.running() {
             let unix_ms = true_ms(self.cluster.now_ns.saturating_sub(self.cluster.rng.below(5 * SECOND)));
-            if let Ok(revision) = changes::revision_at(self.cluster.node(m).state(), unix_ms) {
-                self.answers.push((unix_ms, revision.0));
-            }
+            self.ask(m, ChangesQuery::RevisionAt { unix_ms });
         }
     }
 
-    fn follow_trail(&mut self, m: usize) {
-        let node = self.cluster.node(m);
-        if node.is_loading() || !self.position.is_within(node.state()) {
-            return;
-        }
+    /// Returns the number of the call.
+    fn ask(&mut self, m: usize, query: ChangesQuery) -> usize {
+        self.cluster.send(m, Request::Changes(Box::new(query)))
+    }
 
-        // It stops anywhere in a page.
-        let page = changes::trail(node.state(), self.position);
-        let count = self.cluster.rng.between(1, 2 * page.len() as u64 + 1) as usize;
-        for (entry, position) in page.into_iter().take(count) {
+    fn ask_for_trail(&mut self, m: usize) -> usize {
+        self.ask(m, ChangesQuery::Trail { after: self.trail_id.map(|trail| (trail, self.position)) })
+    }
+
+    /// Takes entries from the response to the auditor's call, if there is one. Returns whether it had any.
+    fn take_trail_page(&mut self) -> bool {
+        let answer = self.trail_call.take().and_then(|number| answer_of(&self.cluster.calls.list[number]));
+        let Some(ChangesAnswer::Trail(Ok(TrailPage { trail, entries }))) = answer.cloned() else {
+            return false;
+        };
+        self.trail_id = Some(trail);
+
+        // The auditor stops anywhere in a page.
+        let has_entries = !entries.is_empty();
+        let count = self.cluster.rng.between(1, 2 * entries.len() as u64 + 1) as usize;
+        for (entry, position) in entries.into_iter().take(count) {
             self.trail.push(entry);
             self.position = position;
         }
+        has_entries
     }
 
     /// Lets the leases end, and has a follower ask for the time, which all members must then apply.
@@ -268,7 +283,7 @@ impl Script<'_> {
 
         let asked_ms = true_ms(self.cluster.now_ns) - self.skew_ms;
         let m = self.cluster.other_than(&[]);
-        self.cluster.driver(m).pass(FurtherInput::TimeWanted);
+        self.ask(m, ChangesQuery::RevisionAt { unix_ms: asked_ms + 2 * self.skew_ms });
         self.cluster.pass(2 * HEARTBEAT_NS)?;
 
         for m in self.cluster.running() {
@@ -281,5 +296,12 @@ impl Script<'_> {
             );
         }
         Ok(())
+    }
+}
+
+fn answer_of(call: &Call) -> Option<&ChangesAnswer> {
+    match call.response()? {
+        Response::Changes { answer, .. } => Some(answer),
+        _ => None,
     }
 }

@@ -96,7 +96,7 @@ fn expire_leases(cluster: &mut Cluster) -> Outcome {
     let per_s = 2 * cluster.rng.between(3, 30);
     let size = *cluster.rng.pick(&[1, 3]);
     cluster.found(size, |member, _| {
-        let sizes = &mut member.setup.sizes;
+        let sizes = &mut member.setup.options.testing.sizes;
         sizes.window_revokes_max = per_s as u32 / 2;
         sizes.pending_revokes_max = 4;
         sizes.spread_leases_min = per_s as u32;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::Options;
+use holdfast_core::TestOptions;
 use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
 use holdfast_core::boundary::Input;
@@ -248,7 +249,7 @@ impl World {
         let seed = derive(derive(self.env.plan.seed, m as u64), self.machines[m].run_count);
         self.machines[m].run_count += 1;
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
-        let mut node =
+        let node =
             match Node::open_with(config.clone(), &self.options(m), boot, seed, Instant(clock_offset_ns)) {
                 Ok(node) => node,
                 Err(BootError::Removed { .. }) if self.checks.configs.is_removed(self.machines[m].id) => {
@@ -260,11 +261,6 @@ impl World {
         if is_forced {
             self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
         }
-        if self.env.plan.member(m).runs_etcd {
-            node.imitate_etcd();
-        }
-        node.set_sizes(self.env.plan.member(m).sizes);
-        node.record_proposals();
         let applied = node.state().applied;
         self.env.trace.fold(applied.0);
         self.env.log(Some(m), Class::Start, |names| {
@@ -381,7 +377,12 @@ impl World {
 
         options.keeps_ledger = !member.runs_etcd;
         options.ledger = directory.ledger.clone();
-        options.omits_cautious_start = !plan.settings.cautious_starts;
+        options.testing = TestOptions {
+            sizes: member.sizes,
+            omits_cautious_start: !plan.settings.cautious_starts,
+            imitates_etcd: member.runs_etcd,
+            records_proposals: true,
+        };
         // The worlds of `bad_member` have the members that could object.
         options.objection_wait_ns = 0;
         options

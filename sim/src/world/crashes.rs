@@ -1,7 +1,7 @@
 //! Ends processes: by a crash, a power loss, or their own decision.
 
-use holdfast_core::boundary::FORCED_OUT;
-use holdfast_core::state::STATE_IS_NEWER;
+use holdfast_core::boundary::Halt;
+use holdfast_core::verdict::Reason;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
 use super::World;
@@ -175,39 +175,44 @@ impl World {
 
     /// Handles a member that stops by itself. This is correct if it was removed, lost its disk, or does not support a
     /// later version of the state.
-    pub fn on_halt(&mut self, m: usize, why: &str) {
-        if !self.forks.members.is_empty()
-            && (why.contains(FORCED_OUT) || why.contains("work without this member"))
-        {
-            self.record_stop(m, "stops", why);
-            self.machines[m].is_destroyed = true;
-            return self.switch_off(m, "until it is replaced");
+    pub fn on_halt(&mut self, m: usize, halt: &Halt) {
+        let why = &halt.to_string();
+        let is_damaged = self.machines[m].disk.counts.damaged > 0;
+        match halt {
+            Halt::BadData(grounds) => match grounds.reason {
+                Reason::ForcedOut { .. } | Reason::Outvoted { .. } if !self.forks.members.is_empty() => {
+                    self.record_stop(m, "stops", why);
+                    self.machines[m].is_destroyed = true;
+                    return self.switch_off(m, "until it is replaced");
+                }
+                _ if self.machines[m].directory.is_wiped && reports_data_loss(halt) => {
+                    return self.on_loss_noticed(m);
+                }
+                // The acknowledgement of a lost append may reach the leader after the introduction of the next run.
+                Reason::LostEntries { .. } if self.checks.wiped_logs.contains_key(&m) => {
+                    self.switch_off(m, "because it has lost an append");
+                    return self.refuse(m, why.to_owned());
+                }
+                Reason::AloneInDoubt { .. } if is_damaged => {
+                    self.switch_off(m, "because it doubts its log");
+                    return self.refuse(m, why.to_owned());
+                }
+                _ => {}
+            },
+            Halt::UnreadableSnapshot { .. } if is_damaged => return self.end_run(m, false, why),
+            Halt::NewerState => return self.on_newer_state(m, why),
+            Halt::InvalidDowngrade { .. } => return self.on_older_release(m, why),
+            Halt::DataDiffers(_) if self.env.expects_divergence() => {
+                return self.checks.on_inconsistent_start(&mut self.env, &self.machines, m);
+            }
+            _ => {}
         }
-        if self.machines[m].directory.is_wiped && reports_data_loss(why) {
-            return self.on_loss_noticed(m);
-        }
-        // The acknowledgement of a lost append may reach the leader after the introduction of the next run.
-        if self.checks.wiped_logs.contains_key(&m) && why.starts_with("the cluster relies on this member") {
-            self.switch_off(m, "because it has lost an append");
-            return self.refuse(m, why.to_owned());
-        }
-        if why.contains("there is no other voter") && self.machines[m].disk.counts.damaged > 0 {
-            self.switch_off(m, "because it doubts its log");
-            return self.refuse(m, why.to_owned());
-        }
-        if why.contains("cannot read the received snapshot") && self.machines[m].disk.counts.damaged > 0 {
-            return self.end_run(m, false, why);
-        }
-        if why.contains(STATE_IS_NEWER) {
-            return self.on_newer_state(m, why);
-        }
-        if why.contains("invalid downgrade") {
-            return self.on_older_release(m, why);
-        }
-        if why.contains("found data inconsistency") && self.env.expects_divergence() {
-            return self.checks.on_inconsistent_start(&mut self.env, &self.machines, m);
-        }
-        if !self.checks.configs.is_removed(self.machines[m].id) || !why.contains("permanently removed") {
+
+        let is_removal = match halt {
+            Halt::BadData(grounds) => grounds.reason == Reason::Removed,
+            halt => *halt == Halt::Removed,
+        };
+        if !self.checks.configs.is_removed(self.machines[m].id) || !is_removal {
             return self.env.fail(
                 "halt",
                 "halt-has-cause",

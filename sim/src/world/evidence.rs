@@ -1,6 +1,6 @@
 //! Evidence that a process has ended: true or false, prompt or late, and at all members or only at some.
 
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 
 use super::World;
 use super::event::Event;
@@ -50,9 +50,8 @@ impl World {
         self.checks.on_evidence(m, id);
 
         let is_running = self.checks.leader() == Some(ended);
-        let evidence =
-            if is_running { FurtherInput::PeerDisconnected(id) } else { FurtherInput::PeerEnded(id) };
-        self.machines[m].process.as_mut().expect("it is running").node.pass(evidence);
+        let evidence = if is_running { Input::PeerDisconnected(id) } else { Input::PeerEnded(id) };
+        self.machines[m].add_news(evidence);
         self.machines.on_lost(&mut self.env, m, ended);
     }
 }

@@ -15,7 +15,7 @@ use holdfast_core::request::Credentials;
 use holdfast_core::seen::HistoryId;
 use holdfast_core::state::State;
 use holdfast_core::wal::{Entry, RawFrame};
-use holdfast_core::{Effect, FurtherInput, Input, Instant, Node, Request};
+use holdfast_core::{Effect, Input, Instant, Node, Request};
 use holdfast_scenarios::{Down, RequestOutcome};
 
 use super::World;
@@ -199,7 +199,7 @@ impl World {
                     process.inputs.push(Input::Peer { from, message });
                 }
             }
-            Effect::Reply { waiter, result } if self.machines[m].reaches_clients() => {
+            Effect::Reply { waiter, result, .. } if self.machines[m].reaches_clients() => {
                 self.end_fork_request(waiter.0 as u32, RequestOutcome::Responded(result));
             }
             Effect::Note(Note::BecameLeader { term }) => {
@@ -218,8 +218,8 @@ impl World {
                     format!("lease {id:x} expires in the cluster of {m}", m = names.of(m))
                 });
             }
-            Effect::Halt { why } => {
-                self.record_stop(m, "stops", &why);
+            Effect::Halt(why) => {
+                self.record_stop(m, "stops", &why.to_string());
                 self.end_forked_process(m);
             }
             _ => {}
@@ -251,11 +251,11 @@ impl World {
         }
 
         for (to, introduction) in [(other, to_other), (m, to_own)] {
-            let node = match self.forks.members.get_mut(&to) {
-                Some(forked) => forked.machine.process.as_mut().map(|process| &mut process.node),
-                None => self.machines[to].process.as_mut().map(|process| &mut process.node),
-            };
-            node.expect("it is awake").pass(FurtherInput::Introduced(Box::new(introduction)));
+            let input = Input::Introduced(Box::new(introduction));
+            match self.forks.members.get_mut(&to) {
+                Some(forked) => forked.machine.process.as_mut().expect("it is awake").inputs.push(input),
+                None => self.machines[to].add_news(input),
+            }
         }
     }
 
@@ -333,7 +333,7 @@ impl World {
 
         if self.machines[m].reaches_clients() {
             let process = self.forked(m).machine.process.as_mut().expect("the caller has checked it");
-            process.accept(Input::Client { waiter: WaiterId(number.into()), credentials, request });
+            process.accept(Input::client(WaiterId(number.into()), credentials, request));
         }
         number
     }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use holdfast_core::apply::Applier;
 use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::MemberId;
-use holdfast_core::boundary::{EtcdDifference, FurtherInput};
+use holdfast_core::boundary::{EtcdDifference, Input};
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::etcd_peer::{may_come_from_etcd, may_reach_etcd};
 use holdfast_core::peer::PeerMessage;
@@ -76,7 +76,7 @@ impl World {
 
     pub(super) fn set_etcd_difference(&mut self, m: usize, difference: Option<EtcdDifference>) {
         if let Some(process) = &mut self.machines[m].process {
-            process.node.pass(FurtherInput::ComparedWithEtcd(difference));
+            process.inbox.news.push(Input::ComparedWithEtcd(difference));
             self.checks.runs[m].etcd_difference = difference;
         }
     }

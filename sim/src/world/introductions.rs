@@ -3,7 +3,7 @@
 //! The network has no connections, so two processes exchange introductions when a message passes between them.
 
 use bytes::Bytes;
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 
 use super::World;
 use super::event::Event;
@@ -30,7 +30,7 @@ impl World {
     pub(super) fn on_ledger_stored(&mut self, m: usize) {
         let machine = &mut self.machines[m];
         machine.directory.ledger = machine.process.as_mut().expect("it is running").storage.ledger.take();
-        self.pass_news(m, FurtherInput::LedgerStored);
+        self.pass_news(m, Input::LedgerStored);
     }
 
     /// Whether a connection carries this message to its receiver, which is running.
@@ -65,17 +65,19 @@ impl World {
             self.checks.observe_meeting(&mut self.env, &self.machines, [from, to], verdict);
             let run = self.machines[from].run_number().expect("it is running");
             self.machines[to].process.as_mut().expect("it is running").meetings.insert(run, meeting);
-            self.pass_news(to, FurtherInput::Introduced(Box::new(introduction)));
+            self.pass_news(to, Input::Introduced(Box::new(introduction)));
         }
         meeting.is_accepted
     }
 
     /// Only a member in doubt has to act before its next tick.
-    fn pass_news(&mut self, m: usize, input: FurtherInput) {
-        let node = &mut self.machines[m].process.as_mut().expect("it is running").node;
-        node.pass(input);
+    fn pass_news(&mut self, m: usize, input: Input) {
+        let machine = &mut self.machines[m];
+        machine.add_news(input);
 
-        if node.is_in_doubt() || self.machines[m].directory.is_wiped {
+        if machine.process.as_ref().is_some_and(|process| process.node.is_in_doubt())
+            || machine.directory.is_wiped
+        {
             self.checks.on_doubt(m);
             self.machines.schedule_turn_now(&mut self.env, m);
         }

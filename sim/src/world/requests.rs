@@ -48,7 +48,7 @@ impl World {
                     _ => {}
                 }
             }
-            self.machines.add_input(&mut self.env, m, Input::Client { waiter, credentials, request });
+            self.machines.add_input(&mut self.env, m, Input::client(waiter, credentials, request));
         }
     }
 

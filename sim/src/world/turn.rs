@@ -1,6 +1,7 @@
 //! The turn of a node, and how its effects are performed.
 
-use holdfast_core::boundary::{CheckpointStep, Effect, Note};
+use holdfast_core::boundary::{CheckpointStep, Effect, Eviction, Input, Note};
+use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
@@ -17,6 +18,7 @@ use crate::history::Op;
 use crate::marks::Mark;
 use crate::oracle::members::Change;
 use crate::plan::PlantedFault;
+use crate::record::Class;
 
 /// After this many turns, the run is considered to be in an endless loop.
 const TURNS_MAX: u64 = 3_000_000;
@@ -83,13 +85,18 @@ impl World {
         let inputs = self.machines.take_inputs(&self.env, m);
         self.checks.observe_inputs(&mut self.env, &self.machines, m, &inputs);
         let memory_before = self.machines[m].process.as_ref().map(|process| process.node.event_memory());
+        let has_met =
+            self.machines[m].process.as_ref().is_some_and(|process| process.inbox.has_introduction());
         let mut effects = self.machines.step_node(&mut self.env, m, inputs);
+        if has_met && self.machines[m].process.as_ref().is_some_and(|process| process.node.is_in_doubt()) {
+            self.checks.on_doubt(m);
+        }
         // 2. The checks see its new state, before any effect depends on it.
         if self.machines.record_revision(&self.env, m) {
             check_past(&mut self.env, &self.machines, m);
         }
         self.record_appends(m, &effects.list);
-        self.checks.observe_turn(&mut self.env, &self.machines, m);
+        self.checks.observe_turn(&mut self.env, &self.machines, m, &effects.list);
         self.checks.observe_results(&mut self.env, &self.machines, m, &effects);
         self.follow_member_changes();
         let is_idle = self.checks.runs[m].is_idle;
@@ -104,7 +111,6 @@ impl World {
         process.effects = effects;
         let has_same_memory = memory_before == Some(process.node.event_memory());
         self.checks.check_forged(&mut self.env, m);
-        self.perform_outputs(m);
         if self.checks.runs[m].has_tick {
             self.clients.count_frozen_ticks(m);
         }
@@ -173,6 +179,7 @@ impl World {
             if self.env.failed.is_some() {
                 return;
             }
+            let is_crash_point = is_crash_point(&effect);
             self.env.trace.effect(&effect);
             self.env.trace.line(self.env.clock.now_ns, || format!("  -> {}", describe::effect(&effect)));
             match self.env.planted() {
@@ -190,6 +197,9 @@ impl World {
                 || self.machines[m].process.is_none()
             {
                 return;
+            }
+            if !is_crash_point {
+                continue;
             }
             if self.machines.reaches_crash_point(&self.env, m) {
                 return self.crash_at_point(m);
@@ -234,7 +244,10 @@ impl World {
                 }
                 self.wake_queue(m, DiskQueueKind::Checkpoint);
             }
-            Effect::Reply { waiter, result } => {
+            Effect::Reply { waiter, result, full_group, .. } => {
+                if full_group.is_some() {
+                    self.clients.on_full_prefix(&mut self.env);
+                }
                 if result.is_ok() {
                     self.checks.check_durable(&mut self.env, m, applied, "responds with");
                 }
@@ -244,6 +257,13 @@ impl World {
                 self.checks.check_durable(&mut self.env, m, applied, "responds with");
                 self.clients.on_deliver(&mut self.env, &self.machines, m, stream, response, applied);
             }
+            Effect::Evict(eviction) => self.evict(eviction),
+            Effect::ReadCheckpoint { index, offset, len } => {
+                self.env.marks.hit(Mark::SnapshotReadFromFile);
+                let bytes = self.machines[m].disk.read_at(&checkpoint_file(index), offset, len);
+                self.machines[m].add_news(Input::CheckpointRead(bytes.unwrap_or_default().into()));
+            }
+            Effect::StoreLedger(contents) => self.store_ledger(m, contents),
             Effect::Send { to, message } => self.on_send(m, to, message),
             Effect::HashPassword { job, password } => {
                 self.machines.hash_password(&mut self.env, m, job, &password)
@@ -254,7 +274,19 @@ impl World {
             Effect::Connect { member, peer_urls } => process.connect(member, peer_urls),
             Effect::Disconnect { member } => process.disconnect(member, self.env.clock.now_ns),
             Effect::Note(note) => self.on_note(m, &note),
-            Effect::Halt { why } => self.on_halt(m, &why),
+            Effect::Halt(why) => self.on_halt(m, &why),
+        }
+    }
+
+    fn evict(&mut self, eviction: Eviction) {
+        match eviction {
+            Eviction::UnreadStream(stream) => {
+                self.clients.end_unread_stream(&mut self.env, &mut self.machines, stream)
+            }
+            Eviction::UnreadResponse(waiter) | Eviction::ObstructingResponse(waiter) => {
+                self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
+            }
+            Eviction::MemoryWanted(_) => {}
         }
     }
 
@@ -297,6 +329,17 @@ impl World {
                     self.env.marks.hit(Mark::CrashAfterReceived);
                 }
             }
+            Note::SlowDisk { .. } => self.env.marks.hit(Mark::SlowDiskHandedOver),
+            Note::LeaderEnded(_) | Note::LeaderDisconnected(_) => self.env.marks.hit(Mark::LeaderEnded),
+            Note::Doubting(why) => {
+                self.env.log(Some(m), Class::Node, |names| format!("{m}: {why}", m = names.of(m)))
+            }
+            Note::DoubtEnded { is_proved: true } => self.env.marks.hit(Mark::DoubtResolved),
+            Note::DoubtEnded { .. } if self.checks.leader().is_none() => {
+                self.env.excuses.accept(Exception::LeaseAfterWait, self.env.phase != Phase::Faults);
+                self.env.history.waited_until = self.env.current_moment();
+            }
+            Note::LogRepaired => self.env.marks.hit(Mark::DamagedLogRepaired),
             _ => {}
         }
     }
@@ -307,5 +350,26 @@ impl World {
         if process.storage.queue(kind).is_idle() {
             self.run_queue(m, kind);
         }
+    }
+}
+
+/// Whether a process may crash right after this effect. Scenario files count these points. The others leave nothing
+/// behind by themselves, so a crash after one of them equals a crash before it.
+fn is_crash_point(effect: &Effect) -> bool {
+    match effect {
+        Effect::Evict(_) | Effect::ReadCheckpoint { .. } | Effect::StoreLedger(_) => false,
+        Effect::Note(note) => !matches!(
+            note,
+            Note::EntryApplied(_)
+                | Note::LeaseEnded(_)
+                | Note::FreeingSpace { .. }
+                | Note::LeaderEnded(_)
+                | Note::LeaderDisconnected(_)
+                | Note::SlowDisk { .. }
+                | Note::Doubting(_)
+                | Note::DoubtEnded { .. }
+                | Note::LogRepaired
+        ),
+        _ => true,
     }
 }

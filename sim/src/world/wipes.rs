@@ -4,7 +4,9 @@
 //! it, and it must stop. Beside a member that has never seen it, it cannot be told from one that starts for the first
 //! time. So only then does the simulator end the process before it votes, or confirms a deposed leader.
 
+use holdfast_core::boundary::Halt;
 use holdfast_core::peer::PeerMessage;
+use holdfast_core::verdict::{Reason, Remedy};
 use holdfast_scenarios::{Action, MemberRef};
 use raft::eraftpb::MessageType;
 
@@ -121,6 +123,8 @@ impl World {
 }
 
 /// Whether this is the reason of a member that stops because it lost its data.
-pub fn reports_data_loss(why: &str) -> bool {
-    why.contains("the data directory was lost or replaced")
+pub fn reports_data_loss(halt: &Halt) -> bool {
+    let Halt::BadData(grounds) = halt else { return false };
+    let asks_for_new_member = matches!(grounds.next_step.remedy, Some(Remedy::Replace | Remedy::Rejoin));
+    asks_for_new_member && !matches!(grounds.reason, Reason::ForcedOut { .. })
 }

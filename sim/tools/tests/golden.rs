@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use holdfast_core::Options;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input};
 use holdfast_core::checkpoint::Checkpoints;
@@ -43,7 +44,11 @@ fn open(recovered: Recovered) -> (Node, Layout, Checkpoints) {
         Some(found) => Boot::Existing(Box::new(found), Start::New(bootstrap())),
         None => Boot::Fresh(Start::New(bootstrap())),
     };
-    (Node::open(config, boot, 5, Instant(0)).expect("the directory is valid"), layout, recovered.checkpoints)
+    (
+        Node::open_with(config, &Options::minimal(), boot, 5, Instant(0)).expect("the directory is valid"),
+        layout,
+        recovered.checkpoints,
+    )
 }
 
 /// Takes turns until the node has nothing left to do. Its writes go to `disk`.
@@ -62,7 +67,7 @@ fn turn(node: &mut Node, layout: &mut Layout, ckpts: &mut Checkpoints, disk: &mu
                     result.expect("every request succeeds");
                     continue;
                 }
-                Effect::Halt { why } => panic!("{why}"),
+                Effect::Halt(why) => panic!("{why}"),
                 _ => continue,
             };
             for op in ops {
@@ -130,7 +135,7 @@ fn write(directory: &Path) {
             &mut layout,
             &mut ckpts,
             &mut disk,
-            Input::Client { waiter, credentials: Credentials::None, request },
+            Input::client(waiter, Credentials::None, request),
         );
         turn(&mut node, &mut layout, &mut ckpts, &mut disk, Input::Tick);
     }

@@ -13,6 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use forger::Forger;
 use holdfast_core::base::{Instant, LeaseId, MemberId, WaiterId};
+use holdfast_core::boundary::Halt;
 use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::conf::ConfCommand;
 use holdfast_core::driver::{Driver, Setup};
@@ -27,6 +28,7 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::{Rng, derive};
 use holdfast_sim::threads::panic_message;
 use holdfast_sim::world::boot;
+use holdfast_sim::world::wipes::reports_data_loss;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// State of the member when the invalid messages begin.
@@ -120,7 +122,7 @@ fn test_member(seed: u64, role: Role, report: &mut InvalidMessageReport) -> Resu
     if let Some(why) = &member.halted {
         report.halted += 1;
         let is_expected =
-            why.contains("the data directory was lost or replaced") || why.contains("cannot be applied");
+            reports_data_loss(why) || matches!(why, Halt::UnreadableEntry { .. } | Halt::NewerState);
         return if is_expected { Ok(()) } else { Err(format!("stopped: {why}")) };
     }
     member.check_member_works(role)
@@ -142,7 +144,7 @@ struct MemberUnderTest {
     reply: Option<Result<Response, Status>>,
     refused: u64,
     installed: u64,
-    halted: Option<String>,
+    halted: Option<Halt>,
 }
 
 impl MemberUnderTest {
@@ -226,14 +228,14 @@ impl MemberUnderTest {
 
         for effect in std::mem::take(&mut self.driver.effects.list) {
             match effect {
-                Effect::Reply { waiter, result } if waiter.0 == self.waiter => self.reply = Some(result),
+                Effect::Reply { waiter, result, .. } if waiter.0 == self.waiter => self.reply = Some(result),
                 Effect::Send { to, message } if self.cooperates => {
                     let response = response_of_peer(to, self.setup.config.identity, message);
                     self.driver.inputs.extend(response.map(|message| Input::Peer { from: to, message }));
                 }
                 Effect::Note(Note::PeerRefused { .. }) => self.refused += 1,
                 Effect::Note(Note::SnapshotInstalled { .. }) => self.installed += 1,
-                Effect::Halt { why } => self.halted = Some(why),
+                Effect::Halt(why) => self.halted = Some(why),
                 _ => {}
             }
         }
@@ -299,11 +301,7 @@ impl MemberUnderTest {
 
     fn send_request(&mut self, request: Request) {
         self.waiter += 1;
-        self.driver.inputs.push(Input::Client {
-            waiter: WaiterId(self.waiter),
-            credentials: Credentials::None,
-            request,
-        });
+        self.driver.inputs.push(Input::client(WaiterId(self.waiter), Credentials::None, request));
     }
 
     fn send_random_request(&mut self, rng: &mut Rng) {

@@ -1,7 +1,7 @@
 //! Three members in one process, whose disks and network take no time.
 
 use holdfast_core::base::{MemberId, StreamId};
-use holdfast_core::boundary::{Effect, Effects, FurtherInput, Input, StreamOp};
+use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{Credentials, Request, Response};
@@ -34,6 +34,8 @@ struct Member {
     node: Node,
     inputs: Vec<Input>,
     effects: Effects,
+    /// The last reading of the wall clock that it has received.
+    wall_ms: Option<i64>,
 }
 
 impl Cluster {
@@ -61,19 +63,16 @@ impl Cluster {
         let leader = self.leader();
         let count_before = self.request_count;
         self.wall_ms += 1;
-        self.pass(&FurtherInput::WallClock(self.wall_ms));
 
         for request in requests {
             self.request_count += 1;
             let waiter = WaiterId(self.request_count);
-            if !matches!(request, Request::Range(_) | Request::LeaseKeepAlive { .. }) {
-                let port = (self.request_count % CONNECTION_COUNT) as u16;
-                let address = ClientAddress::Tcp(([10, 0, 0, 7], port).into());
-                self.members[leader].node.pass(FurtherInput::Sender(waiter, address));
-            }
+            let port = (self.request_count % CONNECTION_COUNT) as u16;
+            let address = Some(ClientAddress::Tcp(([10, 0, 0, 7], port).into()));
             self.members[leader].inputs.push(Input::Client {
                 waiter,
                 credentials: Credentials::None,
+                address,
                 request,
             });
         }
@@ -93,8 +92,8 @@ impl Cluster {
         self.run();
     }
 
-    pub fn pass(&mut self, input: &FurtherInput) {
-        self.members.iter_mut().for_each(|member| member.node.pass(input.clone()));
+    pub fn pass(&mut self, input: &Input) {
+        self.members.iter_mut().for_each(|member| member.inputs.push(input.clone()));
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -107,8 +106,10 @@ impl Cluster {
 
     fn run(&mut self) {
         while let Some(member) = self.members.iter_mut().find(|member| member.has_work(self.now)) {
+            if self.request_count > 0 && member.wall_ms.replace(self.wall_ms) != Some(self.wall_ms) {
+                member.inputs.push(Input::WallClock(self.wall_ms));
+            }
             member.node.step(self.now, &mut member.inputs, &mut member.effects);
-            while member.node.next_output().is_some() {}
 
             let id = member.node.id();
             let mut effects = std::mem::take(&mut member.effects.list);
@@ -149,7 +150,7 @@ impl Member {
         let boot = Boot::Fresh(Start::New(bootstrap(name)));
         let node =
             Node::open_with(config(name), &options, boot, seed, Instant(0)).expect("the start is valid");
-        Member { node, inputs: Vec::new(), effects: Effects::default() }
+        Member { node, inputs: Vec::new(), effects: Effects::default(), wall_ms: None }
     }
 
     fn has_work(&self, now: Instant) -> bool {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, StreamId};
-use holdfast_core::boundary::{FurtherInput, StreamOp, WatchCreate};
+use holdfast_core::boundary::{Input, StreamOp, WatchCreate};
 use holdfast_core::request::{
     CompactRequest, Compare, CompareTarget, CompareUnion, Credentials, LeaseGrantRequest, PutRequest,
     RangeRequest, Request, RequestOp, Response, TxnRequest,
@@ -58,7 +58,7 @@ fn puts(cluster: &mut Cluster) -> usize {
 /// Creates keys in one of a hundred groups.
 fn puts_with_quotas(cluster: &mut Cluster) -> usize {
     let rules = "/registry/*/ 1GiB\n/registry/leases/ none".parse().expect("they are valid");
-    cluster.pass(&FurtherInput::PrefixQuotas(Arc::new(rules)));
+    cluster.pass(&Input::PrefixQuotas(Arc::new(rules)));
     let of_kind = |kind| Request::Put(put(format!("/registry/kind-{kind}/key").into(), NO_LEASE));
     send(cluster, (1..100).map(of_kind).collect());
     puts(cluster)

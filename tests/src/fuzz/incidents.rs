@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use holdfast_core::base::{Instant, LeaseId, StreamId, WaiterId};
-use holdfast_core::boundary::{Effect, Effects, FurtherInput, Input, Limits, StreamOp};
+use holdfast_core::boundary::{Effect, Effects, Input, Limits, StreamOp};
 use holdfast_core::node::{Config, Start};
 use holdfast_core::recover::Listed;
 use holdfast_core::request::{AuthRequest, Credentials, Request};
@@ -187,12 +187,10 @@ pub fn recording_seeds() -> Vec<Vec<u8>> {
     let mut node = opening().open(None).expect("it is a first start");
     let (mut recorder, _) = Recorder::new(&opening(), &[], u64::MAX);
     let mut turns = take(&mut recorder);
-    recorder.further_input(&FurtherInput::ReportEndedLeases);
-    node.pass(FurtherInput::ReportEndedLeases);
     let mut inputs = vec![Input::Stream { stream: StreamId(1), op: StreamOp::Close }, Input::Tick];
     let mut effects = Effects::default();
     for (request, turn) in requests.into_iter().zip(1..) {
-        inputs.push(Input::Client { waiter: WaiterId(turn), credentials: Credentials::None, request });
+        inputs.push(Input::client(WaiterId(turn), Credentials::None, request));
         recorder.inputs(Instant(turn), &inputs);
         node.step(Instant(turn), &mut inputs, &mut effects);
         recorder.effects(&effects.list);

@@ -63,12 +63,12 @@ impl Member {
 
             for effect in self.driver.effects.list.drain(..) {
                 match effect {
-                    Effect::Reply { waiter, result } => {
+                    Effect::Reply { waiter, result, .. } => {
                         self.replies.push(result);
                         // The client reads its response at once.
                         self.driver.inputs.push(Input::Abandon { waiter });
                     }
-                    Effect::Halt { why } => panic!("halted: {why}"),
+                    Effect::Halt(why) => panic!("halted: {why}"),
                     _ => {}
                 }
             }
@@ -84,7 +84,7 @@ impl Member {
         self.waiter += 1;
         let waiter = WaiterId(self.waiter);
         let credentials = Credentials::None;
-        self.turn(vec![Input::Client { waiter, credentials, request }]);
+        self.turn(vec![Input::client(waiter, credentials, request)]);
         assert!(self.replies.len() < 2, "more than one response to a request");
         self.replies.pop()
     }

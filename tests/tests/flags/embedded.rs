@@ -1,6 +1,7 @@
 //! Flags whose effect takes minutes, or is hard to observe from outside. The tests pass them to a node in this process,
 //! with the code that the server uses, and control its time.
 
+use holdfast_core::Options;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
 use holdfast_core::members::Bootstrap;
@@ -46,7 +47,8 @@ impl Member {
     fn start_in(cluster: Bootstrap, flags: &[&str], limits: Limits) -> Member {
         let config = config(flags, limits, &cluster);
         let now = Instant(0);
-        let node = Node::open(config, Boot::Fresh(Start::New(cluster)), 7, now).expect("the start is valid");
+        let node = Node::open_with(config, &Options::minimal(), Boot::Fresh(Start::New(cluster)), 7, now)
+            .expect("the start is valid");
         let (inputs, effects, replies) = Default::default();
         let mut member = Member { node, now, inputs, effects, replies, sent_count: 0 };
         member.advance(10);
@@ -58,8 +60,8 @@ impl Member {
         for effect in self.effects.list.drain(..) {
             match effect {
                 Effect::Append { through, .. } => self.inputs.push(Input::Persisted { through }),
-                Effect::Reply { waiter, result } => self.replies.push((waiter, result)),
-                Effect::Halt { why } => panic!("the node halted: {why}"),
+                Effect::Reply { waiter, result, .. } => self.replies.push((waiter, result)),
+                Effect::Halt(why) => panic!("the node halted: {why}"),
                 _ => {}
             }
         }
@@ -83,7 +85,7 @@ impl Member {
     fn send(&mut self, request: Request) -> WaiterId {
         self.sent_count += 1;
         let waiter = WaiterId(self.sent_count);
-        self.inputs.push(Input::Client { waiter, credentials: Credentials::None, request });
+        self.inputs.push(Input::client(waiter, Credentials::None, request));
         waiter
     }
 

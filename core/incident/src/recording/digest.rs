@@ -3,6 +3,7 @@
 //! It covers all bytes for the log, and the kinds, receivers, positions and revisions of everything else. It leaves out
 //! the keys and values that are sent, because hashing a large response for each client would double its cost.
 
+use holdfast_core::boundary::Note;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::{Effect, Response};
 
@@ -46,11 +47,13 @@ pub fn of(effects: &[Effect]) -> u64 {
             Effect::Append { frames, through } => {
                 digest.add([1, through.0, frames.len() as u64, crc(frames)])
             }
-            Effect::Reply { waiter, result: Ok(response) } => {
+            Effect::Reply { waiter, result: Ok(response), .. } => {
                 digest.add([2, waiter.0]);
                 digest.add_response(response);
             }
-            Effect::Reply { waiter, result: Err(status) } => digest.add([3, waiter.0, crc(status.text())]),
+            Effect::Reply { waiter, result: Err(status), .. } => {
+                digest.add([3, waiter.0, crc(status.text())])
+            }
             Effect::Deliver { stream, response } => {
                 digest.add([4, stream.0, response.revision.cast_unsigned(), response.events.len() as u64]);
             }
@@ -68,11 +71,15 @@ pub fn of(effects: &[Effect]) -> u64 {
             Effect::Send { to, message } => digest.add([6, to.0, message.size_hint() as u64]),
             Effect::Checkpoint(_) => digest.add([7]),
             Effect::HashPassword { job, .. } | Effect::CheckPassword { job, .. } => digest.add([8, *job]),
+            Effect::StoreLedger(contents) => digest.add([10, crc(contents)]),
+            Effect::Note(Note::EntryApplied(entry)) => digest.add([11, entry.index.0]),
             Effect::Reclaim { .. }
+            | Effect::Evict(_)
+            | Effect::ReadCheckpoint { .. }
             | Effect::Connect { .. }
             | Effect::Disconnect { .. }
             | Effect::Note(_)
-            | Effect::Halt { .. } => digest.add([9, crc(format!("{effect:?}"))]),
+            | Effect::Halt(_) => digest.add([9, crc(format!("{effect:?}"))]),
         }
     }
     digest.0

@@ -1,8 +1,14 @@
 //! The encoding of everything that a node receives.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
-use holdfast_core::base::{Alarm, ClusterId, LeaseId, LogIndex, Lsn, MemberId, StreamId, WaiterId, WatchId};
+use holdfast_core::changes::{ChangesQuery, Position, TrailId};
+use holdfast_core::quotas::QuotaRules;
+
+use holdfast_core::base::{
+    Alarm, ClusterId, LeaseId, LogIndex, Lsn, MemberId, Revision, StreamId, WaiterId, WatchId,
+};
 use holdfast_core::boundary::{EtcdDifference, PastRevision, StreamOp, WatchCreate};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
@@ -18,8 +24,8 @@ use holdfast_core::request::{
 };
 use holdfast_core::wal::Identity;
 use holdfast_core::{
-    AdmitConfig, Bootstrap, ClientAddress, Config, Credentials, FurtherInput, Input, Limits, Request,
-    RequestLimits,
+    AdmitConfig, Bootstrap, ClientAddress, Config, Credentials, Input, Limits, Options, Request,
+    RequestLimits, TestOptions,
 };
 
 use super::Opening;
@@ -68,9 +74,13 @@ codec! {
 
 codec! {
     enum Input {
-        0 Client { waiter, credentials, request }, 1 Abandon { waiter }, 2 Stream { stream, op },
+        0 Client { waiter, credentials, address, request }, 1 Abandon { waiter }, 2 Stream { stream, op },
         3 Persisted { through }, 4 Checkpointed { ok }, 5 Peer { from, message }, 6 Unreachable { member },
-        7 PasswordHashed { job, hash }, 8 PasswordChecked { job, fits, entropy }, 9 Recalled { moments }, 10 Tick
+        7 PasswordHashed { job, hash }, 8 PasswordChecked { job, fits, entropy }, 9 Recalled { moments }, 10 Tick,
+        11 Introduced(other), 12 MistakenForAnother(other), 13 PeerEnded(member), 14 PeerDisconnected(member),
+        15 RoundTrip { longest_ns }, 16 ComparedWithEtcd(difference), 17 CheckpointRead(bytes), 18 LedgerStored,
+        19 DamagedCheckpoint(index), 20 DamagedLog(through), 21 ProgramMemory(memory), 22 PrefixQuotas(rules),
+        23 LossAccepted(doubt), 24 WallClock(unix_ms)
     }
     enum StreamOp {
         0 Open { credentials }, 1 Create(create), 2 Cancel { watch_id }, 3 Progress, 4 Credit { bytes }, 5 Close
@@ -82,7 +92,8 @@ codec! {
         10 MemberList { linearizable }, 11 MemberAdd { peer_urls, is_learner, unix_s }, 12 MemberRemove { id },
         13 MemberUpdate { id, peer_urls }, 14 MemberPromote { id }, 15 MoveLeader { target }, 16 HandOver,
         17 AlarmList { alarm }, 18 AlarmSet { activate, member, alarm }, 19 Status, 20 Hash, 21 HashKv { revision },
-        22 Defragment, 23 Downgrade { action, version }, 24 Backup, 25 BackupHistory(history), 26 Auth(auth)
+        22 Defragment, 23 Downgrade { action, version }, 24 Backup, 25 BackupHistory(history), 26 Auth(auth),
+        27 Changes(query)
     }
     enum AuthRequest {
         0 Enable, 1 Disable, 2 Status, 3 Authenticate { name, password }, 4 UserAdd { name, password, no_password },
@@ -146,6 +157,7 @@ impl Codec for Opening {
         bootstrap.put(e);
         forces_new_cluster.put(e);
         seed.put(e);
+        self.options.put(e);
     }
 
     fn get(d: &mut Decoder) -> Result<Opening, DecodeError> {
@@ -156,105 +168,81 @@ impl Codec for Opening {
             bootstrap: Codec::get(d)?,
             forces_new_cluster: Codec::get(d)?,
             seed: Codec::get(d)?,
-            options: holdfast_core::Options::minimal(),
+            options: Codec::get(d)?,
         })
     }
 }
 
-impl Codec for FurtherInput {
+codec! {
+    struct Revision { 0 }
+    struct TrailId { began_ms, history }
+    struct Position { revision, sub, admin_number, revision_ms, admin_ms }
+    struct ProgramMemory { connection_bytes, buffer_bytes, other_bytes, surge_bytes, largest_client_bytes }
+    struct Options {
+        memory_limit_bytes, response_budget_bytes, event_budget_bytes, free_space_retention_ns, prefix_quotas,
+        reads_checkpoints, past_size, orders_elections, round_trip_ns, keeps_ledger, ledger, objection_wait_ns,
+        accepted_loss, reports_ended_leases, reports_applied_entries, testing
+    }
+}
+
+codec! {
+    enum EtcdDifference { 0 Members, 1 Data }
+    enum ChangesQuery {
+        0 Stamps { key, range_end, changes, is_linearizable }, 1 Times(revisions), 2 RevisionAt { unix_ms },
+        3 Trail { after }
+    }
+}
+
+impl Codec for TestOptions {
+    fn put(&self, _: &mut Encoder<'_>) {}
+
+    fn get(_: &mut Decoder) -> Result<TestOptions, DecodeError> {
+        Ok(TestOptions::default())
+    }
+}
+
+impl Codec for Box<ChangesQuery> {
     fn put(&self, e: &mut Encoder<'_>) {
-        match self {
-            FurtherInput::DamagedCheckpoint(index) => index.put(e.u8(0)),
-            FurtherInput::PastSize(size) => size.put(e.u8(1)),
-            FurtherInput::ResponseBudget(bytes) => bytes.put(e.u8(2)),
-            FurtherInput::EventBudget(bytes) => bytes.put(e.u8(3)),
-            FurtherInput::ReportEndedLeases => e.0.extend_from_slice(&[4]),
-            FurtherInput::ReportAppliedEntries => e.0.extend_from_slice(&[16]),
-            FurtherInput::ComparedWithEtcd(None) => e.0.extend_from_slice(&[5]),
-            FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)) => e.0.extend_from_slice(&[6]),
-            FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data)) => e.0.extend_from_slice(&[7]),
-            FurtherInput::MemoryLimit(bytes) => bytes.put(e.u8(8)),
-            FurtherInput::ProgramMemory(memory) => {
-                e.u8(24).u64(memory.connection_bytes).u64(memory.buffer_bytes).u64(memory.other_bytes);
-                memory.largest_client_bytes.put(e.u64(memory.surge_bytes))
-            }
-            FurtherInput::FreeSpace { retention_ns } => retention_ns.put(e.u8(10)),
-            FurtherInput::ReadsCheckpoints => e.0.extend_from_slice(&[11]),
-            FurtherInput::CheckpointRead(Ok(bytes)) => bytes.put(e.u8(12)),
-            FurtherInput::CheckpointRead(Err(why)) => why.put(e.u8(13)),
-            FurtherInput::OrderedElections { round_trip_ns } => round_trip_ns.put(e.u8(14)),
-            FurtherInput::PeerEnded(member) => member.put(e.u8(15)),
-            FurtherInput::Ledger(contents) => contents.put(e.u8(17)),
-            FurtherInput::LedgerStored => e.0.extend_from_slice(&[18]),
-            FurtherInput::Introduced(introduction) => introduction.encode().put(e.u8(19)),
-            FurtherInput::LossAccepted(id) => id.put(e.u8(20)),
-            FurtherInput::DamagedLog(through) => through.put(e.u8(21)),
-            FurtherInput::AwaitObjections { wait_ns } => wait_ns.put(e.u8(22)),
-            FurtherInput::MistakenForAnother(introduction) => introduction.encode().put(e.u8(23)),
-            FurtherInput::PrefixQuotas(rules) => rules.to_string().put(e.u8(25)),
-            FurtherInput::PeerDisconnected(member) => member.put(e.u8(26)),
-            FurtherInput::WallClock(unix_ms) => unix_ms.put(e.u8(27)),
-            FurtherInput::Sender(waiter, address) => {
-                waiter.put(e.u8(28));
-                ClientAddress::encode(Some(*address), e.0);
-            }
-            FurtherInput::TimeWanted => e.0.extend_from_slice(&[29]),
-            other => unreachable!("a new further input needs an encoding: {other:?}"),
-        }
+        (**self).put(e);
     }
 
-    fn get(d: &mut Decoder) -> Result<FurtherInput, DecodeError> {
-        match d.u8()? {
-            0 => Codec::get(d).map(FurtherInput::DamagedCheckpoint),
-            1 => Codec::get(d).map(FurtherInput::PastSize),
-            2 => Codec::get(d).map(FurtherInput::ResponseBudget),
-            3 => Codec::get(d).map(FurtherInput::EventBudget),
-            4 => Ok(FurtherInput::ReportEndedLeases),
-            16 => Ok(FurtherInput::ReportAppliedEntries),
-            5 => Ok(FurtherInput::ComparedWithEtcd(None)),
-            6 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members))),
-            7 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data))),
-            8 => Codec::get(d).map(FurtherInput::MemoryLimit),
-            24 => {
-                let mut memory = ProgramMemory::default();
-                memory.connection_bytes = d.u64()?;
-                memory.buffer_bytes = d.u64()?;
-                memory.other_bytes = d.u64()?;
-                memory.surge_bytes = d.u64()?;
-                memory.largest_client_bytes = Codec::get(d)?;
-                Ok(FurtherInput::ProgramMemory(memory))
-            }
-            10 => Ok(FurtherInput::FreeSpace { retention_ns: Codec::get(d)? }),
-            11 => Ok(FurtherInput::ReadsCheckpoints),
-            12 => Ok(FurtherInput::CheckpointRead(Ok(Codec::get(d)?))),
-            13 => Ok(FurtherInput::CheckpointRead(Err(Codec::get(d)?))),
-            14 => Ok(FurtherInput::OrderedElections { round_trip_ns: Codec::get(d)? }),
-            15 => Codec::get(d).map(FurtherInput::PeerEnded),
-            17 => Codec::get(d).map(FurtherInput::Ledger),
-            18 => Ok(FurtherInput::LedgerStored),
-            19 => Ok(FurtherInput::Introduced(Box::new(Introduction::decode(Codec::get(d)?)?))),
-            20 => Codec::get(d).map(FurtherInput::LossAccepted),
-            21 => Codec::get(d).map(FurtherInput::DamagedLog),
-            22 => Ok(FurtherInput::AwaitObjections { wait_ns: Codec::get(d)? }),
-            23 => Ok(FurtherInput::MistakenForAnother(Box::new(Introduction::decode(Codec::get(d)?)?))),
-            25 => {
-                let rules = <String as Codec>::get(d)?
-                    .parse()
-                    .map_err(|_| DecodeError("a rule for a prefix is invalid"))?;
-                Ok(FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)))
-            }
-            26 => Codec::get(d).map(FurtherInput::PeerDisconnected),
-            27 => Codec::get(d).map(FurtherInput::WallClock),
-            28 => {
-                let waiter = Codec::get(d)?;
-                let mut rest = &d.0[..];
-                let address =
-                    ClientAddress::decode(&mut rest)?.ok_or(DecodeError("a sender has no address"))?;
-                d.0 = d.0.slice(d.0.len() - rest.len()..);
-                Ok(FurtherInput::Sender(waiter, address))
-            }
-            29 => Ok(FurtherInput::TimeWanted),
-            _ => Err(DecodeError("a kind of further input is unknown")),
-        }
+    fn get(d: &mut Decoder) -> Result<Box<ChangesQuery>, DecodeError> {
+        Codec::get(d).map(Box::new)
+    }
+}
+
+impl Codec for Box<Introduction> {
+    fn put(&self, e: &mut Encoder<'_>) {
+        self.encode().put(e);
+    }
+
+    fn get(d: &mut Decoder) -> Result<Box<Introduction>, DecodeError> {
+        Introduction::decode(d.bytes()?).map(Box::new)
+    }
+}
+
+impl Codec for Arc<QuotaRules> {
+    fn put(&self, e: &mut Encoder<'_>) {
+        self.to_string().put(e);
+    }
+
+    fn get(d: &mut Decoder) -> Result<Arc<QuotaRules>, DecodeError> {
+        <String as Codec>::get(d)?
+            .parse()
+            .map(Arc::new)
+            .map_err(|_| DecodeError("a rule for a prefix is invalid"))
+    }
+}
+
+impl Codec for ClientAddress {
+    fn put(&self, e: &mut Encoder<'_>) {
+        ClientAddress::encode(Some(*self), e.0);
+    }
+
+    fn get(d: &mut Decoder) -> Result<ClientAddress, DecodeError> {
+        let mut rest = &d.0[..];
+        let address = ClientAddress::decode(&mut rest)?.ok_or(DecodeError("a sender has no address"))?;
+        d.0 = d.0.slice(d.0.len() - rest.len()..);
+        Ok(address)
     }
 }

@@ -14,9 +14,7 @@ use holdfast_core::{Credentials, Effect, Effects, Input, Node, Request, Response
 use thiserror::Error;
 
 use super::codec::Codec;
-use super::{
-    CHUNK, DIGEST, FRAME_HEADER_BYTES, FULL, FURTHER_INPUT, INPUTS, MAGIC, OPENING, Opening, digest,
-};
+use super::{CHUNK, DIGEST, FRAME_HEADER_BYTES, FULL, INPUTS, MAGIC, OPENING, Opening, digest};
 
 /// Limits that no member reaches. They keep calculations from overflowing, and a read from using up the memory.
 const FILE_BYTES_MAX: u64 = 1 << 48;
@@ -136,7 +134,7 @@ impl<R: Read> Replay<R> {
                     let (path, (offset, bytes)) = records.take().map_err(|_| ReplayError::NoTurn)?;
                     chunks.entry(path).or_default().insert(offset, bytes);
                 }
-                Ok(FURTHER_INPUT | INPUTS) => break,
+                Ok(INPUTS) => break,
                 _ => return Err(ReplayError::NoTurn),
             }
         }
@@ -159,17 +157,11 @@ impl<R: Read> Replay<R> {
     /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has
     /// panicked in this turn, so does this function.
     pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, Ending>> {
-        loop {
-            let taken = match self.records.peek()? {
-                Ok(FURTHER_INPUT) => self.records.take().map(|input| self.node.pass(input)),
-                Ok(INPUTS) => break,
-                Ok(FULL) => Err(Ending::Full),
-                Ok(_) => Err(self.records.damaged()),
-                Err(ending) => Err(ending),
-            };
-            if let Err(ending) = taken {
-                return Ok(Err(ending));
-            }
+        match self.records.peek()? {
+            Ok(INPUTS) => {}
+            Ok(FULL) => return Ok(Err(Ending::Full)),
+            Ok(_) => return Ok(Err(self.records.damaged())),
+            Err(ending) => return Ok(Err(ending)),
         }
         if Decoder(self.records.frame.0.slice(1..)).u64().is_ok_and(|at_ns| at_ns > until.0) {
             return Ok(Ok(false));
@@ -214,12 +206,12 @@ impl<R: Read> Replay<R> {
         let waiter = WaiterId(u64::MAX);
         let credentials = Credentials::Certificate("root".to_owned());
         let request = Request::Range(RangeRequest { serializable: true, ..range });
-        let mut inputs = vec![Input::Client { waiter, credentials, request }];
+        let mut inputs = vec![Input::client(waiter, credentials, request)];
         loop {
             self.node.step(self.now, &mut inputs, &mut self.effects);
             for effect in self.effects.list.drain(..) {
                 match effect {
-                    Effect::Reply { waiter: to, result } if to == waiter => return Some(result),
+                    Effect::Reply { waiter: to, result, .. } if to == waiter => return Some(result),
                     // Other responses must not hold the memory that this one needs.
                     Effect::Reply { waiter, .. } => inputs.push(Input::Abandon { waiter }),
                     _ => {}

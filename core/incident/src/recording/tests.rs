@@ -19,7 +19,7 @@ fn record(seed: u64, recorded_seed: u64, last: Option<Input>) -> Vec<u8> {
         Recorder::new(&Opening { seed: recorded_seed, ..opening }, &[], u64::MAX);
     let mut file = first_line.to_vec();
     let request = Request::Put(PutRequest { key: "k".into(), ..PutRequest::default() });
-    let mut inputs = vec![Input::Client { waiter: WaiterId(1), credentials: Credentials::None, request }];
+    let mut inputs = vec![Input::client(WaiterId(1), Credentials::None, request)];
     let mut effects = Effects::default();
     for turn in 1..=TURNS {
         inputs.push(Input::Tick);

@@ -1,12 +1,11 @@
 //! Puts the addresses of this member's clients into their proposals and, on the leader, the time into the log.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use bytes::Bytes;
 
-use crate::base::{Instant, Term, WaiterId};
+use crate::base::{Instant, Term};
+use crate::boundary::Input;
+use crate::changes::ChangesQuery;
 use crate::command::Command;
-use crate::peer::Caller;
 use crate::stamp::{ClientAddress, Envelope, LeaderTime};
 use crate::state::{STAMPS_SINCE, State};
 
@@ -17,10 +16,10 @@ const TIME_ENTRY_PAUSE_NS: u64 = 20_000_000;
 #[derive(Default)]
 pub(in crate::node) struct Stamper {
     /// `None`: the program has not passed its clock, and nothing is stamped.
-    pub wall_ms: Option<i64>,
-    pub senders: Senders,
-    /// See `FurtherInput::TimeWanted`.
-    pub is_time_wanted: bool,
+    wall_ms: Option<i64>,
+    /// The log should get the leader's time even without a change, so that the revision at a recent time is certain.
+    /// The wish is lost without a leader, or if it is repeated within `TIME_ENTRY_PAUSE_NS`.
+    is_time_wanted: bool,
     time_proposed_at: Option<Instant>,
     now: Instant,
     /// Whether all members can read envelopes.
@@ -28,14 +27,6 @@ pub(in crate::node) struct Stamper {
     /// The time of the state, and since when it has that time.
     applied: (Option<i64>, Instant),
     logged: Logged,
-}
-
-/// The addresses of the requests that have neither been proposed nor answered.
-#[derive(Default)]
-pub(in crate::node) struct Senders {
-    /// Nearly all are proposed in the order in which they arrive.
-    in_order: VecDeque<(WaiterId, ClientAddress)>,
-    others: BTreeMap<WaiterId, ClientAddress>,
 }
 
 /// What this member has logged as the leader of a term.
@@ -49,8 +40,13 @@ pub(super) struct Logged {
 }
 
 impl Stamper {
-    pub fn begin_turn(&mut self, now: Instant, state: &State) {
+    pub fn begin_turn(&mut self, now: Instant, state: &State, inputs: &[Input]) {
         self.now = now;
+        for input in inputs {
+            if let Input::WallClock(unix_ms) = input {
+                self.wall_ms = Some(*unix_ms);
+            }
+        }
         self.is_supported = state.version >= STAMPS_SINCE;
 
         let applied_ms = state.kv.stamps.clock.now_ms();
@@ -63,10 +59,13 @@ impl Stamper {
         self.wall_ms.is_some()
     }
 
-    /// The envelope for the proposal of a caller, if the cluster has envelopes.
-    pub(super) fn envelope_of(&mut self, caller: Caller) -> Option<Envelope> {
-        let address = if let Caller::Local(waiter) = caller { self.senders.take(waiter) } else { None };
+    /// The envelope for the proposal of a client, if the cluster has envelopes.
+    pub(super) fn envelope_of(&self, address: Option<ClientAddress>) -> Option<Envelope> {
         (self.is_supported && self.has_clock()).then_some(Envelope { address, time: None })
+    }
+
+    pub fn on_question(&mut self, query: &ChangesQuery, state: &State) {
+        self.is_time_wanted |= self.wall_ms.is_some_and(|wall_ms| query.needs_newer_time(state, wall_ms));
     }
 
     /// Whether an entry should be proposed that only logs the time. A leader also needs one after an upgrade, so that
@@ -120,32 +119,5 @@ impl Stamper {
 
     pub(super) fn on_logged(&mut self, logged: Logged) {
         self.logged = logged;
-    }
-}
-
-impl Senders {
-    pub fn add(&mut self, waiter: WaiterId, address: ClientAddress) {
-        self.in_order.push_back((waiter, address));
-    }
-
-    pub fn take(&mut self, waiter: WaiterId) -> Option<ClientAddress> {
-        if self.len() == 0 {
-            return None;
-        }
-        if let Some((_, address)) = self.in_order.pop_front_if(|(first, _)| *first == waiter) {
-            return Some(address);
-        }
-
-        self.others.extend(self.in_order.drain(..));
-        self.others.remove(&waiter)
-    }
-
-    pub(super) fn abandon(&mut self, is_gone: impl Fn(WaiterId) -> bool) {
-        self.in_order.retain(|(waiter, _)| !is_gone(*waiter));
-        self.others.retain(|waiter, _| !is_gone(*waiter));
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.in_order.len() + self.others.len()
     }
 }

@@ -6,10 +6,11 @@ use super::Requests;
 use crate::base::{Instant, MemberId};
 use crate::conf::ConfChangeKind;
 use crate::members::strict::{self, Activity};
+use crate::node::proposals::Proposer;
 use crate::node::{ClusterView, Turn, View};
 use crate::peer::{Caller, PeerMessage, PeerResponse};
 use crate::read::{Promotion, Question};
-use crate::request::{Identity, Response};
+use crate::request::Response;
 use crate::status::Status;
 
 impl Requests {
@@ -21,7 +22,7 @@ impl Requests {
         view: &View<'_>,
         cluster: &ClusterView,
         caller: Caller,
-        identity: Option<Identity>,
+        author: Proposer,
         change: ConfChangeKind,
     ) {
         if let ConfChangeKind::Promote(id) = change {
@@ -29,7 +30,8 @@ impl Requests {
                 let deadline = turn.deadline;
                 self.pending.promotions.push(Promotion {
                     caller,
-                    identity,
+                    identity: author.identity,
+                    address: author.address,
                     id,
                     deadline,
                     is_refused: false,
@@ -47,7 +49,7 @@ impl Requests {
         if view.is_overloaded(0) {
             return turn.reply(caller, Err(Status::TooManyRequests));
         }
-        self.proposals.propose_change(turn, caller, identity, change, &view.state.auth);
+        self.proposals.propose_change(turn, caller, author, change, &view.state.auth);
     }
 
     /// After one of this member's changes has been applied, offers the next one to the leader again.
@@ -63,8 +65,9 @@ impl Requests {
         }
         if view.consensus.is_leader() {
             let unsent = self.pending.promotions.extract_if(.., |promotion| !promotion.is_refused);
-            for Promotion { caller, identity, id, .. } in unsent.collect::<Vec<_>>() {
-                self.change_membership(turn, view, cluster, caller, identity, ConfChangeKind::Promote(id));
+            for Promotion { caller, identity, address, id, .. } in unsent.collect::<Vec<_>>() {
+                let author = Proposer { identity, address };
+                self.change_membership(turn, view, cluster, caller, author, ConfChangeKind::Promote(id));
             }
         } else if let Some(leader) = view.consensus.leader() {
             for promotion in self.pending.promotions.extract_if(.., |promotion| !promotion.is_refused) {

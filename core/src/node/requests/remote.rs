@@ -4,6 +4,7 @@ use super::{HashResult, Requests};
 use crate::auth::ROOT;
 use crate::conf::ConfChangeKind;
 use crate::mvcc::CompactionHash;
+use crate::node::proposals::Proposer;
 use crate::node::{ClusterView, Turn, View};
 use crate::peer::{Caller, PeerMessage, PeerRequest, PeerResponse};
 use crate::raft::Consensus;
@@ -37,7 +38,8 @@ impl Requests {
             PeerRequest::TimeToLive { id, keys, identity } => (Query::TimeToLive { id, keys }, identity),
             PeerRequest::Promote { id, identity } => {
                 let change = ConfChangeKind::Promote(id);
-                return self.change_membership(turn, view, cluster, caller, identity, change);
+                let author = Proposer { identity, address: None };
+                return self.change_membership(turn, view, cluster, caller, author, change);
             }
         };
         let ticks = REQUEST_TICKS_MIN.max(view.config.election_ticks);

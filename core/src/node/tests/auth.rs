@@ -179,8 +179,7 @@ fn password_is_checked_again_if_users_have_changed() {
     let mut world = World::with_auth();
     let waiter = WaiterId(500);
     let root = Credentials::Certificate("root".into());
-    let mut inputs =
-        vec![Input::Client { waiter, credentials: Credentials::None, request: login("u", "pw") }];
+    let mut inputs = vec![Input::client(waiter, Credentials::None, login("u", "pw"))];
     let mut checks = 0;
     while !world.replies.contains_key(&waiter) {
         world.now = world.now.plus_ns(1_000_000);
@@ -193,7 +192,7 @@ fn password_is_checked_again_if_users_have_changed() {
             // The change enters the log before the check of the old password is complete.
             let request =
                 auth(AuthRequest::UserChangePassword { name: text("u"), password: Secret::default() });
-            inputs.push(Input::Client { waiter: WaiterId(501), credentials: root.clone(), request });
+            inputs.push(Input::client(WaiterId(501), root.clone(), request));
             checks += 1;
         }
         world.perform(&mut inputs);
@@ -216,10 +215,8 @@ fn signed_token_is_invalid_after_the_next_auth_change() {
 #[test]
 fn command_proposed_before_an_auth_change_is_refused() {
     let mut world = World::with_auth();
-    let client = |waiter, name: &str, request| Input::Client {
-        waiter: WaiterId(waiter),
-        credentials: Credentials::Certificate(text(name)),
-        request,
+    let client = |waiter, name: &str, request| {
+        Input::client(WaiterId(waiter), Credentials::Certificate(text(name)), request)
     };
     world.run(vec![
         client(500, "root", auth(AuthRequest::RoleAdd { role: text("s") })),

@@ -16,7 +16,7 @@ mod removals;
 mod transfers;
 
 use crate::base::{LeaseId, LogIndex, StreamId, WaiterId, WatchId};
-use crate::boundary::{FurtherInput, Limits, Note, StreamOp, WatchCreate, WatchResponse};
+use crate::boundary::{Halt, Input, Limits, Note, StreamOp, WatchCreate, WatchResponse};
 use crate::driver::{Driver, Setup};
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
@@ -34,7 +34,7 @@ struct Machine {
     driver: Driver,
     notes: Vec<Note>,
     delivered: Vec<WatchResponse>,
-    halted: Option<String>,
+    halted: Option<Halt>,
 }
 
 /// Members by id. Each round takes a millisecond.
@@ -118,18 +118,18 @@ impl TestCluster {
 
         let mut messages = VecDeque::new();
         for (&id, machine) in &mut self.machines {
-            machine.driver.node.pass(FurtherInput::WallClock(1 + (self.now.0 / 1_000_000).cast_signed()));
+            machine.driver.inputs.push(Input::WallClock(1 + (self.now.0 / 1_000_000).cast_signed()));
             machine.driver.take_turn(&mut machine.disk, self.now, self.now.0.is_multiple_of(TICK_NS));
             machine.driver.finish_writes(&mut machine.disk);
             for effect in machine.driver.effects.list.drain(..) {
                 match effect {
-                    Effect::Reply { waiter, result } => {
+                    Effect::Reply { waiter, result, .. } => {
                         assert!(self.replies.insert(waiter, result).is_none(), "one reply a caller");
                     }
                     Effect::Note(note) => machine.notes.push(note),
                     Effect::Deliver { response, .. } => machine.delivered.push(response),
                     Effect::Send { to, message } => messages.push_back((id, to, message)),
-                    Effect::Halt { why } => machine.halted = Some(why),
+                    Effect::Halt(why) => machine.halted = Some(why),
                     _ => {}
                 }
             }
@@ -208,7 +208,7 @@ impl TestCluster {
         self.waiter += 1;
         let waiter = WaiterId(self.waiter);
         let machine = self.machines.get_mut(&to).expect("a running member");
-        machine.driver.inputs.push(Input::Client { waiter, credentials: Credentials::None, request });
+        machine.driver.inputs.push(Input::client(waiter, Credentials::None, request));
         waiter
     }
 
@@ -254,7 +254,7 @@ impl TestCluster {
 impl Machine {
     /// A halted member is kept if a test will check the reason.
     fn was_removed(&self) -> bool {
-        self.halted.as_deref().is_some_and(|why| why.contains("removed"))
+        self.halted == Some(Halt::Removed)
     }
 }
 

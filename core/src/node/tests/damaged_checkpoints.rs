@@ -36,7 +36,7 @@ fn flip_bit(world: &mut World, index: LogIndex) {
 fn report_damage(world: &mut World, index: LogIndex) {
     flip_bit(world, index);
     world.checkpoints.on_damaged(index);
-    world.node.report_damaged_checkpoint(index);
+    world.run(vec![Input::DamagedCheckpoint(index)]);
     world.run(Vec::new());
 }
 

@@ -28,15 +28,20 @@ fn lists(count: usize) -> Vec<RequestOp> {
 }
 
 fn client(waiter: u64, request: Request) -> Input {
-    Input::Client { waiter: WaiterId(waiter), credentials: Credentials::None, request }
+    Input::client(WaiterId(waiter), Credentials::None, request)
 }
 
 impl World {
     /// A member with `KEYS` keys, of which it reads half in a turn.
     fn with_keys(budget_bytes: u64) -> World {
+        World::with_keys_and_sizes(budget_bytes, Sizes::default())
+    }
+
+    fn with_keys_and_sizes(budget_bytes: u64, sizes: Sizes) -> World {
+        let mut options = Options { response_budget_bytes: Some(budget_bytes), ..Options::minimal() };
+        options.testing.sizes = sizes;
         let limits = Limits { work_max: KEYS as u32 / 2, ..Limits::default() };
-        let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
-        world.node.limit_response_memory(budget_bytes);
+        let mut world = World::open_with(MemoryDisk::default(), Instant(0), limits, &options);
         world.serve();
         for n in 0..KEYS {
             world.put(&format!("k{n:03}"), &[b'v'; 100]);
@@ -209,8 +214,7 @@ fn clients_get_equal_shares_of_the_work() {
 
 #[test]
 fn client_has_two_large_responses_at_a_time_unless_it_reads_none() {
-    let mut world = World::with_keys(u64::MAX);
-    world.node.set_sizes(Sizes { floor_unsent_bytes: 1, ..Sizes::default() });
+    let mut world = World::with_keys_and_sizes(u64::MAX, Sizes { floor_unsent_bytes: 1, ..Sizes::default() });
     world.send_lists(0..10);
     assert_eq!(
         (world.node.response_memory().held_bytes, world.node.requests.reads.jobs.waiters().count()),

@@ -146,7 +146,7 @@ fn renewal_waits_until_the_recorded_time_is_reset() {
     world.grant(7, 900);
     world.advance(300 * SECOND);
     let waiter = WaiterId(1000);
-    let mut inputs = vec![Input::Client { waiter, credentials: Credentials::None, request: keep_alive(7) }];
+    let mut inputs = vec![Input::client(waiter, Credentials::None, keep_alive(7))];
     // The disk does not report the append that contains the reset, so the response has to wait.
     let mut last = None;
     for _ in 0..5 {

@@ -80,8 +80,7 @@ fn q30_hash_kv_at_a_revision_does_not_depend_on_compaction_progress() {
     // The other member has just started to compact, so its old revisions still exist.
     behind.waiter += 1;
     let request = Request::Compact(CompactRequest { revision: 30, physical: false });
-    let mut inputs =
-        vec![Input::Client { waiter: WaiterId(behind.waiter), credentials: Credentials::None, request }];
+    let mut inputs = vec![Input::client(WaiterId(behind.waiter), Credentials::None, request)];
     behind.node.config.limits.work_max = 3;
     behind.node.step(behind.now, &mut inputs, &mut behind.effects);
     behind.perform(&mut inputs);
@@ -106,7 +105,7 @@ fn q30_compaction_does_not_change_hash_kv_at_its_revision() {
     let request = Request::Compact(CompactRequest { revision: 30, physical: false });
     let waiter = WaiterId(world.waiter);
     let credentials = Credentials::None;
-    let mut inputs = vec![Input::Client { waiter, credentials, request }];
+    let mut inputs = vec![Input::client(waiter, credentials, request)];
     world.node.config.limits.work_max = 3;
     world.node.step(world.now, &mut inputs, &mut world.effects);
     world.perform(&mut inputs);
@@ -212,11 +211,7 @@ fn q52_list_of_leases_needs_no_quorum() {
     let mut world = World::new();
     world.granted_ttl(7, 60);
     // This member is the quorum, and its disk does not complete the write.
-    let mut inputs = vec![Input::Client {
-        waiter: WaiterId(100),
-        credentials: Credentials::None,
-        request: leased("a", 7),
-    }];
+    let mut inputs = vec![Input::client(WaiterId(100), Credentials::None, leased("a", 7))];
     world.node.step(world.now, &mut inputs, &mut world.effects);
     assert!(matches!(&world.effects.list[..], [Effect::Append { .. }]));
     let Ok(Response::LeaseLeases { ids, .. }) = world.call(Request::LeaseLeases) else {
@@ -233,7 +228,7 @@ fn overloaded(revokes_max: usize) -> World {
     let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
     world.serve();
     let request = world.long_revocation();
-    let mut inputs = vec![Input::Client { waiter: WaiterId(0), credentials: Credentials::None, request }];
+    let mut inputs = vec![Input::client(WaiterId(0), Credentials::None, request)];
     while world.node.consensus.committed() == world.node.state().applied {
         world.node.step(world.now, &mut inputs, &mut world.effects);
         world.perform(&mut inputs);

@@ -41,9 +41,13 @@ fn only_current_alarms_are_reported_after_a_restart() {
 fn database_size_continues_from_the_previous_run() {
     let mut world = with_events();
     let size = |world: &World| PastSize { epoch: world.node.epoch(), bytes: world.node.gauges().bytes };
-    let reopen = |world: World, past: Option<PastSize>| {
-        let mut world = World::open(world.disk, world.now, Limits::default());
-        past.into_iter().for_each(|past| world.node.recall_size(past));
+    let reopen = |world: World, past_size: Option<PastSize>| {
+        let mut world = World::open_with(
+            world.disk,
+            world.now,
+            Limits::default(),
+            &Options { past_size, ..Options::minimal() },
+        );
         world.serve();
         world
     };
@@ -66,14 +70,16 @@ fn database_size_continues_from_the_previous_run() {
 fn applied_entry_that_exceeds_the_quota_raises_the_alarm() {
     let mut world = World::new();
     world.node.config.admit.quota_bytes = Some(10_000);
-    let put = |waiter: u64| Input::Client {
-        waiter: WaiterId(waiter),
-        credentials: Credentials::None,
-        request: Request::Put(PutRequest {
-            key: Bytes::from_static(b"k"),
-            value: Bytes::from_static(&[7; 6000]),
-            ..PutRequest::default()
-        }),
+    let put = |waiter: u64| {
+        Input::client(
+            WaiterId(waiter),
+            Credentials::None,
+            Request::Put(PutRequest {
+                key: Bytes::from_static(b"k"),
+                value: Bytes::from_static(&[7; 6000]),
+                ..PutRequest::default()
+            }),
+        )
     };
     // Each of them is within the quota when it is admitted.
     world.run(vec![put(1000), put(1001)]);

@@ -6,20 +6,17 @@
 use std::time::Duration;
 
 use holdfast_api::clock::time_text;
-use holdfast_core::base::Revision;
-use holdfast_core::changes;
+use holdfast_api::proto::etcdserverpb::ResponseHeader;
+use holdfast_core::changes::{CLOCK_DIFFERENCE_MS_MAX, ChangesAnswer, ChangesQuery, TimeInLog};
 use holdfast_core::stamp::{Beginning, UnknownTime};
-use holdfast_core::state::{STAMPS_SINCE, State};
 use holdfast_core::status::Status as Refusal;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Status};
 
 use crate::core_handle::CoreHandle;
 use crate::journal::{Journal, JournalRequest, Moment};
-use crate::service::{read_state, refusal};
-
-/// If two clocks differ by more, one of them is wrong.
-const CLOCK_DIFFERENCE_MS_MAX: i64 = 60_000;
+use crate::service::{ask_about_changes, refusal};
 
 /// How long a request waits for a later time in the log. The command line's timeout is 5 s.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -28,61 +25,90 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// What the log says about a time.
-struct Finding {
-    moment: Result<Moment, UnknownTime>,
-    now_ms: Option<i64>,
-    beginning: Option<Beginning>,
-    compacted: Revision,
-    has_stamps: bool,
+/// A client's question for the revision at `unix_ms`.
+pub(super) struct TimeQuestion<'a> {
+    pub core_handle: &'a CoreHandle,
+    pub metadata: MetadataMap,
+    pub extensions: Extensions,
+    pub unix_ms: i64,
 }
 
-impl Finding {
-    fn of(state: &State, unix_ms: i64) -> Finding {
-        let clock = &state.kv.stamps.clock;
-        let moment = changes::revision_at(state, unix_ms).map(|revision| {
-            let stamp = changes::stamp_of_revision(state, revision);
-            Moment { unix_ms: stamp.and_then(|stamp| stamp.unix_ms).unwrap_or(unix_ms), revision: revision.0 }
-        });
+impl TimeQuestion<'_> {
+    /// `client_ms`: the time on the client's clock, or 0.
+    pub async fn answer(
+        &self,
+        journal: &Journal,
+        client_ms: i64,
+    ) -> Result<(ResponseHeader, Moment), Status> {
+        // This comes first, since it checks the caller's rights.
+        let (header, first) = self.read_log().await?;
 
-        Finding {
-            moment,
-            now_ms: clock.now_ms(),
-            beginning: clock.beginning(),
-            compacted: Revision(state.kv.compact_revision()),
-            has_stamps: state.version >= STAMPS_SINCE,
+        let own_ms = self.core_handle.identity().wall.unix_ms();
+        if client_ms > 0 && client_ms.abs_diff(own_ms) > CLOCK_DIFFERENCE_MS_MAX.unsigned_abs() {
+            let (own, client) = (time_text(own_ms), time_text(client_ms));
+            return Err(unknown(&format!(
+                "the clock of this member shows {own}, that of the client {client}"
+            )));
+        }
+        if self.unix_ms > own_ms.max(client_ms) {
+            return Err(unknown(&format!(
+                "{} is in the future of this member's clock",
+                time_text(self.unix_ms)
+            )));
+        }
+
+        let finding = self.wait_for_log(first, own_ms).await?;
+        Ok((header, moment_of(&finding, journal, self.unix_ms, client_ms).await?))
+    }
+
+    async fn read_log(&self) -> Result<(ResponseHeader, TimeInLog), Status> {
+        let query = ChangesQuery::RevisionAt { unix_ms: self.unix_ms };
+        match ask_about_changes(self.core_handle, &self.metadata, &self.extensions, query).await? {
+            (header, ChangesAnswer::RevisionAt(finding)) => Ok((header, finding)),
+            _ => unreachable!("an answer has the kind of its query"),
         }
     }
 
-    /// Whether the answer needs no newer reading of the leader's clock. One that was ahead may have been set since.
-    fn is_final(&self, unix_ms: i64, true_ms: i64) -> bool {
-        let is_plausible = |now_ms| unix_ms < now_ms && now_ms <= true_ms + CLOCK_DIFFERENCE_MS_MAX;
-        !self.has_stamps || self.now_ms.is_some_and(is_plausible)
+    /// Asks until the log reaches beyond the time. Each question has the leader log its clock.
+    async fn wait_for_log(&self, mut finding: TimeInLog, own_ms: i64) -> Result<TimeInLog, Status> {
+        let core_handle = self.core_handle;
+        let deadline = Instant::now() + PATIENCE;
+        let mut pause = PAUSE_MIN;
+        while !finding.is_final(self.unix_ms, own_ms) {
+            let now = finding
+                .now_ms
+                .map_or_else(|| "has no time".to_owned(), |it| format!("ends at {}", time_text(it)));
+            if !core_handle.is_leader_known() && !core_handle.wait_for_next_leader(PATIENCE).await {
+                return Err(unknown(&format!("this member has no leader, and its log {now}")));
+            }
+            if Instant::now() >= deadline {
+                return Err(unknown(&format!(
+                    "the log of this member {now}, but its clock shows {}: it lags, or the leader's clock is wrong",
+                    time_text(core_handle.identity().wall.unix_ms())
+                )));
+            }
+
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(2 * pause);
+            (_, finding) = self.read_log().await?;
+        }
+        Ok(finding)
     }
 }
 
-/// `client_ms`: the time on the client's clock, or 0.
-pub(super) async fn find(
-    core_handle: &CoreHandle,
+async fn moment_of(
+    finding: &TimeInLog,
     journal: &Journal,
     unix_ms: i64,
     client_ms: i64,
 ) -> Result<Moment, Status> {
     let time = time_text(unix_ms);
-    let own_ms = core_handle.identity().wall.unix_ms();
-    if client_ms > 0 && client_ms.abs_diff(own_ms) > CLOCK_DIFFERENCE_MS_MAX.unsigned_abs() {
-        let (own, client) = (time_text(own_ms), time_text(client_ms));
-        return Err(unknown(&format!("the clock of this member shows {own}, that of the client {client}")));
-    }
-    if unix_ms > own_ms.max(client_ms) {
-        return Err(unknown(&format!("{time} is in the future of this member's clock")));
-    }
-
-    let finding = read_log(core_handle, unix_ms, own_ms).await?;
     let ask_journal =
         || journal.request(|reply| JournalRequest::MomentAt { unix_ms, asked_ms: client_ms, reply });
-    match finding.moment {
-        Ok(moment) => Ok(moment),
+    match finding.revision {
+        Ok((revision, changed_ms)) => {
+            Ok(Moment { unix_ms: changed_ms.unwrap_or(unix_ms), revision: revision.0 })
+        }
         Err(UnknownTime::Compacted) => {
             let moment = ask_journal().await.and_then(Result::ok);
             let moment = moment.filter(|moment| moment.revision < finding.compacted.0);
@@ -93,9 +119,9 @@ pub(super) async fn find(
             match ask_journal().await {
                 Some(Ok(moment)) if moment.revision < first => Ok(moment),
                 Some(Err(why)) if first > 2 => {
-                    Err(unknown(&format!("{}; {why}", before_first(&finding, &time))))
+                    Err(unknown(&format!("{}; {why}", before_first(finding, &time))))
                 }
-                _ => Err(unknown(&before_first(&finding, &time))),
+                _ => Err(unknown(&before_first(finding, &time))),
             }
         }
         Err(UnknownTime::WrongClock | UnknownTime::NotReached) => Err(unknown(&format!(
@@ -104,36 +130,7 @@ pub(super) async fn find(
     }
 }
 
-/// Has the leader log its time, until the log reaches beyond `unix_ms`.
-async fn read_log(core_handle: &CoreHandle, unix_ms: i64, own_ms: i64) -> Result<Finding, Status> {
-    let deadline = Instant::now() + PATIENCE;
-    let mut pause = PAUSE_MIN;
-    loop {
-        let finding = read_state(core_handle, move |state| Finding::of(state, unix_ms)).await?;
-        if finding.is_final(unix_ms, own_ms) {
-            return Ok(finding);
-        }
-
-        let now = finding
-            .now_ms
-            .map_or_else(|| "has no time".to_owned(), |it| format!("ends at {}", time_text(it)));
-        if !core_handle.is_leader_known() && !core_handle.wait_for_next_leader(PATIENCE).await {
-            return Err(unknown(&format!("this member has no leader, and its log {now}")));
-        }
-        if Instant::now() >= deadline {
-            return Err(unknown(&format!(
-                "the log of this member {now}, but its clock shows {}: it lags, or the leader's clock is wrong",
-                time_text(core_handle.identity().wall.unix_ms())
-            )));
-        }
-
-        core_handle.want_time();
-        sleep(pause).await;
-        pause = PAUSE_MAX.min(2 * pause);
-    }
-}
-
-fn before_first(finding: &Finding, time: &str) -> String {
+fn before_first(finding: &TimeInLog, time: &str) -> String {
     match finding.beginning {
         Some(Beginning { unix_ms, .. }) => {
             format!("the time in the log does not go back to {time}: it begins at {}", time_text(unix_ms))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_core::Input;
 use holdfast_core::boundary::CheckpointStep;
 use holdfast_core::checkpoint::Checkpoints;
 use tokio::sync::mpsc;
@@ -60,7 +61,7 @@ impl<D: Disk> CheckpointWriter<D> {
             if ok && is_end {
                 self.metrics.record_checkpoint(began.elapsed(), step_began.elapsed());
             }
-            if self.events.send(Event::Checkpointed { ok }).is_err() {
+            if self.events.send(Event::Input(Input::Checkpointed { ok })).is_err() {
                 return;
             }
         }
@@ -79,7 +80,7 @@ impl<D: Disk> CheckpointWriter<D> {
                 tracing::error!(error = %damaged, "a snapshot is damaged and will be replaced; check the disk");
                 self.metrics.damaged_checkpoints.inc();
                 self.checkpoints.on_damaged(damaged.index);
-                self.events.send(Event::CheckpointDamaged(damaged.index)).ok()?;
+                self.events.send(Event::Input(Input::DamagedCheckpoint(damaged.index))).ok()?;
             }
         }
     }

@@ -4,13 +4,14 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 use holdfast_core::ledger::{self, Ledger};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::Disk;
+use crate::event::Event;
 
 /// The file that `holdfastutl accept-loss` writes in the member directory. It has the id of a doubt in 8 bytes, little
 /// endian, so it means nothing for a later one.
@@ -22,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct LedgerWriter<D> {
     disk: D,
     queue: mpsc::UnboundedReceiver<Bytes>,
-    inputs: mpsc::UnboundedSender<FurtherInput>,
+    events: mpsc::UnboundedSender<Event>,
     /// The contents of the file.
     stored: Option<Bytes>,
 }
@@ -32,10 +33,10 @@ impl<D: Disk> LedgerWriter<D> {
     pub fn new(
         disk: D,
         stored: Option<Bytes>,
-        inputs: mpsc::UnboundedSender<FurtherInput>,
+        events: mpsc::UnboundedSender<Event>,
     ) -> (Self, mpsc::UnboundedSender<Bytes>) {
         let (sender, queue) = mpsc::unbounded_channel();
-        (LedgerWriter { disk, queue, inputs, stored }, sender)
+        (LedgerWriter { disk, queue, events, stored }, sender)
     }
 
     /// Runs until the core loop ends.
@@ -48,9 +49,9 @@ impl<D: Disk> LedgerWriter<D> {
                     Some(contents) => self.store(contents).await,
                     None => return,
                 },
-                () = sleep(PAUSE), if has_doubt => self.read_consent(),
+                () = sleep(PAUSE), if has_doubt => read_consent(&self.disk).map(Input::LossAccepted),
             };
-            if input.is_some_and(|input| self.inputs.send(input).is_err()) {
+            if input.is_some_and(|input| self.events.send(Event::Input(input)).is_err()) {
                 return;
             }
         }
@@ -63,18 +64,11 @@ impl<D: Disk> LedgerWriter<D> {
             .is_some_and(|ledger| ledger.doubt().is_some())
     }
 
-    /// The loss that an operator has accepted, if the ledger has a doubt.
-    pub fn read_consent(&self) -> Option<FurtherInput> {
-        let bytes = self.disk.read(CONSENT_FILE, 0, size_of::<u64>() as u64).ok()?;
-        Some(FurtherInput::LossAccepted(u64::from_le_bytes(*bytes.first_chunk()?)))
-            .filter(|_| self.has_doubt())
-    }
-
     /// `None`: the core loop has ended before the disk has accepted the file.
-    async fn store(&mut self, contents: Bytes) -> Option<FurtherInput> {
+    async fn store(&mut self, contents: Bytes) -> Option<Input> {
         let mut has_warned = false;
         while let Err(error) = self.write(&contents).await {
-            if self.inputs.is_closed() {
+            if self.events.is_closed() {
                 return None;
             }
             if !std::mem::replace(&mut has_warned, true) {
@@ -84,7 +78,7 @@ impl<D: Disk> LedgerWriter<D> {
         }
 
         self.stored = Some(contents);
-        Some(FurtherInput::LedgerStored)
+        Some(Input::LedgerStored)
     }
 
     async fn write(&mut self, contents: &Bytes) -> io::Result<()> {
@@ -101,4 +95,10 @@ pub fn read_ledger(disk: &impl Disk) -> Option<Bytes> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         read => Some(read.unwrap_or_default()),
     }
+}
+
+/// The id of the doubt that an operator has given up last.
+pub fn read_consent(disk: &impl Disk) -> Option<u64> {
+    let bytes = disk.read(CONSENT_FILE, 0, size_of::<u64>() as u64).ok()?;
+    Some(u64::from_le_bytes(*bytes.first_chunk()?))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast_core::FurtherInput;
+use holdfast_core::Input;
 use holdfast_core::base::Lsn;
 use holdfast_core::wal::Layout;
 use holdfast_core::wal::scrub::{DamagedSegment, LogScrub};
@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::Disk;
 use super::scrubber::{CHUNK_BYTES, CHUNK_PAUSE, ChunkReader, FIRST_PAUSE, PASS_PAUSE};
+use crate::event::Event;
 use crate::metrics::DiskMetrics;
 
 /// A request to the log writer, which owns the layout.
@@ -33,7 +34,7 @@ impl ScrubRequest {
 pub struct LogScrubber<D> {
     pub disk: D,
     pub requests: mpsc::UnboundedSender<ScrubRequest>,
-    pub inputs: mpsc::UnboundedSender<FurtherInput>,
+    pub events: mpsc::UnboundedSender<Event>,
     /// Makes the checkpoint writer read its files back, since one of them will replace the log.
     pub has_found_damage: Arc<AtomicBool>,
     pub metrics: DiskMetrics,
@@ -42,7 +43,7 @@ pub struct LogScrubber<D> {
 impl<D: Disk> LogScrubber<D> {
     /// Runs until the core loop ends.
     pub async fn run(mut self) {
-        let inputs = self.inputs.clone();
+        let events = self.events.clone();
         let passes = async {
             sleep(FIRST_PAUSE).await;
             while self.scrub().await.is_some() {
@@ -51,7 +52,7 @@ impl<D: Disk> LogScrubber<D> {
         };
         tokio::select! {
             biased;
-            () = inputs.closed() => {}
+            () = events.closed() => {}
             () = passes => {}
         }
     }
@@ -76,7 +77,7 @@ impl<D: Disk> LogScrubber<D> {
                 tracing::error!(error, "the log is damaged and will be repaired from memory; check the disk");
                 self.metrics.damaged_logs.inc();
                 self.has_found_damage.store(true, Ordering::Release);
-                return self.inputs.send(FurtherInput::DamagedLog(through)).ok();
+                return self.events.send(Event::Input(Input::DamagedLog(through))).ok();
             }
         }
         Some(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join;
+use holdfast_core::Input;
 use holdfast_core::base::Lsn;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::wal::Layout;
@@ -124,7 +125,7 @@ impl<D: Disk> LogWriter<D> {
                 LogWork::Append { frames, through } => {
                     self.append(&frames, through, on_full_disk).await?;
                     on_full_disk = FullDiskAction::Wait;
-                    let sent = self.events.send(Event::Persisted(through));
+                    let sent = self.events.send(Event::Input(Input::Persisted { through }));
                     sent.map_err(|_| DiskFailure::WorkerEnded("the core loop"))?;
                     if Instant::now() >= self.spare_at
                         && let Some(ops) = self.layout.prepare()

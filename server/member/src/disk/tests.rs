@@ -5,6 +5,7 @@ mod handover;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use holdfast_core::Input;
 use holdfast_core::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
 use holdfast_core::boundary::CheckpointStep;
 use holdfast_core::checkpoint::files::checkpoint_file;
@@ -111,7 +112,7 @@ impl Log {
 
     async fn persisted(&mut self) -> Lsn {
         match self.event().await {
-            Some(Event::Persisted(through)) => through,
+            Some(Event::Input(Input::Persisted { through })) => through,
             other => panic!("{other:?}"),
         }
     }
@@ -226,10 +227,10 @@ async fn log_that_cannot_be_opened_is_not_damaged() {
     let mut layout = recover::layout(IDENTITY, LAYOUT, log.found().as_ref());
 
     let (requests, mut request_queue) = mpsc::unbounded_channel::<ScrubRequest>();
-    let (inputs, mut findings) = mpsc::unbounded_channel();
+    let (events, mut findings) = mpsc::unbounded_channel();
     let disk = log.disk.clone();
     let metrics = log.metrics.disk.clone();
-    tokio::spawn(LogScrubber { disk, requests, inputs, has_found_damage: Default::default(), metrics }.run());
+    tokio::spawn(LogScrubber { disk, requests, events, has_found_damage: Default::default(), metrics }.run());
     tokio::spawn(async move {
         while let Some(request) = request_queue.recv().await {
             request.respond(&mut layout);
@@ -371,7 +372,7 @@ async fn failed_checkpoint_leaves_no_file() {
         for (number, step) in steps_before_failure.into_iter().enumerate() {
             disk.fail((number == last).then_some((failing, Errno::NOSPC)));
             steps.send(step).expect("the writer is running");
-            let Some(Event::Checkpointed { ok }) = events.recv().await else {
+            let Some(Event::Input(Input::Checkpointed { ok })) = events.recv().await else {
                 panic!("every step reports its result")
             };
             assert_eq!(ok, number != last, "{failing}");
@@ -381,7 +382,7 @@ async fn failed_checkpoint_leaves_no_file() {
     disk.fail(None);
     for step in [begin(), end()] {
         steps.send(step).expect("the writer is running");
-        assert!(matches!(events.recv().await, Some(Event::Checkpointed { ok: true })));
+        assert!(matches!(events.recv().await, Some(Event::Input(Input::Checkpointed { ok: true }))));
     }
     assert_eq!(disk.names(), ["ckpt/0000000000000009.ckpt"]);
 }
@@ -423,12 +424,12 @@ async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
     let bytes = long_checkpoint(LogIndex(3)).into();
     for step in [CheckpointStep::Begin { index, bytes }, CheckpointStep::End { bytes: Bytes::new() }] {
         steps.send(step).expect("the writer is running");
-        assert!(matches!(events.recv().await, Some(Event::Checkpointed { ok: true })));
+        assert!(matches!(events.recv().await, Some(Event::Input(Input::Checkpointed { ok: true }))));
     }
     timeout(2 * PASS_PAUSE, events.recv()).await.expect_err("all checkpoints are intact");
 
     disk.contents().files.get_mut(&checkpoint_file(LogIndex(2))).expect("it is kept")[2_500_000] ^= 1;
     let event = timeout(PASS_PAUSE, events.recv()).await.expect("the next pass finds the damage");
-    assert!(matches!(event, Some(Event::CheckpointDamaged(LogIndex(2)))), "{event:?}");
+    assert!(matches!(event, Some(Event::Input(Input::DamagedCheckpoint(LogIndex(2))))), "{event:?}");
     assert_eq!(damaged_count.get(), 1);
 }

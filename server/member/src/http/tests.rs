@@ -1,4 +1,5 @@
 use holdfast_core::base::{Alarm, ClusterId, MemberId};
+use holdfast_net::core_handle::Call;
 use holdfast_net::core_handle::{Inbound, ServerInfo};
 
 use super::*;
@@ -26,7 +27,7 @@ fn endpoints(node: Node) -> Endpoints {
     let (core_handle, mut inbox) = CoreHandle::new(identity);
     tokio::spawn(async move {
         while let Some(inbound) = inbox.recv().await {
-            let Inbound::Call { request, reply, .. } = inbound else {
+            let Inbound::Call(Call { request, reply, .. }) = inbound else {
                 continue;
             };
             let refusal = match &request {

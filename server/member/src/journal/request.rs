@@ -142,6 +142,7 @@ fn name_of(request: &Request) -> (&'static str, bool) {
         Request::Downgrade { .. } => ("Downgrade", true),
         Request::Backup => ("Snapshot", true),
         Request::BackupHistory(_) => ("Snapshot", false),
+        Request::Changes(_) => ("Changes", false),
         Request::Auth(request) => match request {
             AuthRequest::Authenticate { .. } => ("Authenticate", false),
             AuthRequest::Status

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::TimelineResponse;
+use holdfast_core::Input;
 use holdfast_core::past::Clocks;
 use holdfast_net::journal::{Journal, JournalOwner, JournalRequest, Moment};
 use tokio::sync::mpsc;
@@ -221,7 +222,7 @@ fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
         Work::Entry(JournalEntry::Recall { ages_ns, events }) => {
             let moments = store.recall(&ages_ns, now)?;
             // If the core loop has ended, the result is not needed.
-            events.send(event::Event::Recalled(moments)).ok();
+            events.send(event::Event::Input(Input::Recalled { moments })).ok();
         }
         Work::Entry(JournalEntry::Timeline { entries, stored }) => {
             store.timeline.add(&entries)?;
@@ -298,7 +299,9 @@ mod tests {
         let (event_sender, mut events) = mpsc::unbounded_channel();
         writer.recall(vec![0], event_sender);
         let event = events.recv().await.expect("the journal responds");
-        assert!(matches!(event, event::Event::Recalled(past) if past[0].revision == revision));
+        assert!(
+            matches!(event, event::Event::Input(Input::Recalled { moments: past }) if past[0].revision == revision)
+        );
         drop(writer);
         // The database is closed when queries have no response any more.
         while revision_now(&journal).await.is_some() {}

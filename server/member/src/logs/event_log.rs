@@ -35,6 +35,27 @@ pub fn write(note: &Note, identity: &ServerInfo) {
             (Some(before), None) => info!("raft.node: {id:x} lost leader {before:x} at term {term}"),
             (None, None) => {}
         },
+        Note::EntryApplied(report) => super::entries::write(report, identity),
+        Note::FreeingSpace { revision, freed_bytes, .. } => info!(
+            revision = revision.0,
+            "freed-bytes" = freed_bytes,
+            "compacting, because the store is nearly full (--auto-free-space)"
+        ),
+        Note::DoubtEnded { is_proved: true } => {
+            info!("this member has all that it may have acknowledged, and counts in the cluster again");
+        }
+        Note::DoubtEnded { is_proved: false } => {
+            warn!("this member has stopped waiting, and continues with its log")
+        }
+        &Note::SlowDisk { successor, own_ns, majority_ns } => warn!(
+            successor = format!("{successor:x}"),
+            took = ?Duration::from_nanos(own_ns),
+            "majority-took" = ?Duration::from_nanos(majority_ns),
+            "transferring leadership, because this disk is much slower than those of the other members"
+        ),
+        Note::LogRepaired => info!("repaired the damaged log"),
+        // The timeline and the verdict report these.
+        Note::LeaseEnded(_) | Note::LeaderEnded(_) | Note::LeaderDisconnected(_) | Note::Doubting(_) => {}
         Note::PeerRefused { from, what } => {
             warn!("remote-peer-id" = format!("{from:x}"), "dropped a message from a peer: {what}");
         }

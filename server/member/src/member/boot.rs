@@ -29,10 +29,10 @@ use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
 use tracing::{error, info, warn};
 
+use super::options::node_options;
 use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
 use crate::disk::Disk;
 use crate::disk::read_ahead::ReadAhead;
-use crate::host::Progress;
 use crate::logs::manual::{DAMAGED_FILES, WRONG_LOG};
 use crate::member::run::Host;
 use crate::peers::forced::Responder;
@@ -161,24 +161,11 @@ impl Stored {
 
 /// Reads the member directory, and opens the node if the directory has data. Nothing is changed, and neither the peer
 /// port nor the journal of the host is used. `past_size`: what the last run that served clients has recorded.
-///
-/// The node has [`Options::minimal`]. `start_from` adds those of a member.
 pub fn read<D: Disk, C>(
     config: &ServerConfig,
     host: &Host<D, C>,
     limits: &Limits,
     past_size: Option<PastSize>,
-) -> Result<Stored, StartError> {
-    read_with(config, host, limits, past_size, Options::minimal())
-}
-
-/// Like `read`, with these options for the node.
-pub(crate) fn read_with<D: Disk, C>(
-    config: &ServerConfig,
-    host: &Host<D, C>,
-    limits: &Limits,
-    past_size: Option<PastSize>,
-    options: Options,
 ) -> Result<Stored, StartError> {
     let disk = &host.disk;
     let listing = disk.list().map_err(StartError::List)?;
@@ -196,6 +183,7 @@ pub(crate) fn read_with<D: Disk, C>(
         warn!("discovery token is ignored since cluster already initialized; valid logs are found");
     }
     let restart = FirstStart::joining(found.identity, Vec::new());
+    let options = node_options(config, disk, past_size);
     Ok(Stored::Member(Box::new(open_node(config, host, limits, recovered, restart, options)?)))
 }
 
@@ -211,27 +199,14 @@ fn read_watermark(disk: &impl Disk) -> Option<Bytes> {
     }
 }
 
-/// Opens the node. Only a member without data uses the flags of the initial cluster. `transport`: the transport to
-/// other members.
-pub async fn open<D: Disk, C>(
+/// Opens the node. Only a member without data uses the flags of the initial cluster.
+pub(super) async fn open<D: Disk, C>(
     config: &ServerConfig,
     host: &Host<D, C>,
     limits: Limits,
     stored: Stored,
-    transport: &PeerTransport,
 ) -> Result<Opened, StartError> {
-    open_with(config, host, limits, stored, transport, Options::minimal).await
-}
-
-/// Like `open`. `options` is called if the node is not open yet.
-pub(super) async fn open_with<D: Disk, C>(
-    config: &ServerConfig,
-    host: &Host<D, C>,
-    limits: Limits,
-    stored: Stored,
-    transport: &PeerTransport,
-    options: impl FnOnce() -> Options,
-) -> Result<Opened, StartError> {
+    let transport = &host.peer_listener.transport();
     let recovered = match stored {
         Stored::Member(opened) => {
             let former = opened.node.former_members().to_vec();
@@ -270,7 +245,14 @@ pub(super) async fn open_with<D: Disk, C>(
             "starting local member"
         ),
     }
-    open_node(config, host, &limits, recovered, first, options())
+    open_node(
+        config,
+        host,
+        &limits,
+        recovered,
+        first,
+        node_options(config, &host.disk, host.journal.past_size()),
+    )
 }
 
 fn open_node<D, C>(

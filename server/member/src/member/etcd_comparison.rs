@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::equality::Equality;
+use holdfast_core::Input;
 use holdfast_core::backup::Backup;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::EtcdDifference;
@@ -161,7 +162,7 @@ impl EtcdComparison {
             && let Some(events) = self.events.upgrade()
         {
             // The core loop may have ended.
-            events.send(Event::ComparedWithEtcd(difference)).ok();
+            events.send(Event::Input(Input::ComparedWithEtcd(difference))).ok();
         }
         self.peers.offer_comparisons(&self.core_handle, self.findings.keys == Finding::Equal);
         self.compare_users(is_first).await;

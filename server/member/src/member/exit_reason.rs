@@ -1,6 +1,7 @@
 //! Why a member ends by itself.
 
-use holdfast_core::verdict::{Reason, Verdict};
+use holdfast_core::boundary::Halt;
+use holdfast_core::verdict::Reason;
 use holdfast_net::peer::REMOVED;
 
 use crate::event::DiskFailure;
@@ -11,22 +12,30 @@ pub enum ExitReason {
     #[error(transparent)]
     Disk(#[from] DiskFailure),
     /// The node has stopped itself, for this reason.
+    #[error(transparent)]
+    Halted(Halt),
+    /// The other members run a program with which this one cannot work, for this reason.
     #[error("{0}")]
-    Halted(String),
+    Unsupported(String),
     /// The cluster has removed this member.
     #[error("{REMOVED}")]
     Removed,
 }
 
 impl ExitReason {
-    /// For `Effect::Halt`. As in etcd, a forced start of another member counts as a removal.
-    pub(super) fn of_halt(why: String, verdict: &Verdict) -> ExitReason {
-        let Verdict::Stop(grounds) = verdict else { return ExitReason::Halted(why) };
-        if !matches!(grounds.reason, Reason::ForcedOut { .. }) {
-            return ExitReason::Halted(grounds.to_string());
+    /// As in etcd, a forced start of another member counts as a removal.
+    pub(super) fn of_halt(halt: Halt) -> ExitReason {
+        match halt {
+            Halt::Removed => ExitReason::Removed,
+            Halt::BadData(grounds) if matches!(grounds.reason, Reason::ForcedOut { .. }) => {
+                tracing::warn!(
+                    reason = %grounds.reason,
+                    "next-step" = %grounds.next_step,
+                    "another member has forced a new cluster"
+                );
+                ExitReason::Removed
+            }
+            halt => ExitReason::Halted(halt),
         }
-
-        tracing::warn!(reason = why, "next-step" = %grounds.next_step, "another member has forced a new cluster");
-        ExitReason::Removed
     }
 }

@@ -3,26 +3,21 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::io;
 
-use bytes::Bytes;
 use holdfast_api::proto::holdfast::v1::MemoryShortage;
 use holdfast_api::proto::holdfast::v1::memory_shortage::Share;
 use holdfast_core::base::Instant;
-use holdfast_core::boundary::{FurtherInput, FurtherOutput};
-use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::boundary::Eviction;
 use holdfast_core::clients::MemoryHolder;
 use holdfast_core::memory::{ClientShare, MemoryAccount, ProgramMemory, Shares};
+use holdfast_core::{Input, Node};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;
-use tracing::{info, warn};
+use tracing::warn;
 
-use super::observed_node::ObservedNode;
-use super::quotas::Quotas;
 use super::restraints::Restraints;
 use super::usage::take_census;
 use crate::config::ServerConfig;
-use crate::disk::Disk;
 use crate::host::resident;
 use crate::metrics::Metrics;
 
@@ -37,15 +32,12 @@ const LASTING_NS: u64 = 3_000_000_000;
 /// A disconnection frees memory at once, but operators hear of it for this long.
 const DISCONNECTION_REPORT_NS: u64 = 60_000_000_000;
 
-type ReadFile = Box<dyn Fn(&str, u64, u64) -> io::Result<Bytes> + Send>;
-
 /// The core loop's part in the account of memory.
 pub(super) struct MemoryKeeper {
     /// The shares that depend on the limit alone. Without a limit, they are endless.
     fixed: Shares,
     core_handle: CoreHandle,
     metrics: Metrics,
-    read_file: ReadFile,
     /// When the next update is due.
     due: Instant,
     /// The resident memory beyond the account at recent updates, oldest first.
@@ -57,7 +49,6 @@ pub(super) struct MemoryKeeper {
     is_short: bool,
     /// When a client was last disconnected for its memory.
     disconnected_at: Option<Instant>,
-    quotas: Option<Quotas>,
     pub restraints: Restraints,
 }
 
@@ -71,13 +62,7 @@ struct Census {
 
 impl MemoryKeeper {
     /// Passes the limits to the ports. The node has them from its options.
-    /// Errors: the system cannot start a thread.
-    pub fn new(
-        config: &ServerConfig,
-        core_handle: &CoreHandle,
-        metrics: &Metrics,
-        disk: impl Disk,
-    ) -> io::Result<MemoryKeeper> {
+    pub fn new(config: &ServerConfig, core_handle: &CoreHandle, metrics: &Metrics) -> MemoryKeeper {
         let settings = config.memory;
         let fixed = Shares::at_start(settings.limit_bytes().unwrap_or(u64::MAX));
         if settings.limit_bytes() >= Some(resident::LIMIT_BYTES_MIN) {
@@ -85,11 +70,10 @@ impl MemoryKeeper {
         }
         core_handle.request_memory().limit(settings.request_bytes());
         core_handle.connection_memory().set_share(ClientShare::UNLIMITED);
-        Ok(MemoryKeeper {
+        MemoryKeeper {
             fixed,
             core_handle: core_handle.clone(),
             metrics: metrics.clone(),
-            read_file: Box::new(move |path, offset, len| disk.read(path, offset, len)),
             due: Instant(0),
             excesses: VecDeque::new(),
             turnover_bytes: 0,
@@ -97,41 +81,26 @@ impl MemoryKeeper {
             census: Census::default(),
             is_short: false,
             disconnected_at: None,
-            quotas: config.quotas.clone().map(|file| Quotas::start(file, core_handle)).transpose()?,
             restraints: Restraints::default(),
-        })
+        }
     }
 
-    /// Acts on the outputs of a turn, and updates the account if that is due.
-    pub fn after_turn(&mut self, now: Instant, node: &mut ObservedNode) {
-        let mut read = None;
-        for output in node.outputs() {
-            match *output {
-                // This blocks the loop, but the file has just been written, and nothing is served without it.
-                FurtherOutput::ReadCheckpoint { index, offset, len } => {
-                    read = Some((self.read_file)(&checkpoint_file(index), offset, len));
-                }
-                FurtherOutput::FreeingSpace { revision, freed_bytes, .. } => info!(
-                    revision = revision.0,
-                    "freed-bytes" = freed_bytes,
-                    "compacting, because the store is nearly full (--auto-free-space)"
-                ),
-                FurtherOutput::UnreadResponse(waiter) => self.end_if_unread(MemoryHolder::Response(waiter)),
-                FurtherOutput::UnreadStream(stream) => self.end_if_unread(MemoryHolder::Stream(stream)),
-                FurtherOutput::ObstructingResponse(waiter) => {
-                    self.on_ended(self.core_handle.readers().end(MemoryHolder::Response(waiter)).into());
-                }
-                FurtherOutput::MemoryWanted(bytes) => {
-                    self.census.largest_client_bytes = take_census(node, &self.core_handle);
-                    self.core_handle.connection_memory().make_room(bytes);
-                }
-                _ => {}
+    pub fn evict(&mut self, node: &Node, eviction: Eviction) {
+        match eviction {
+            Eviction::UnreadResponse(waiter) => self.end_if_unread(MemoryHolder::Response(waiter)),
+            Eviction::UnreadStream(stream) => self.end_if_unread(MemoryHolder::Stream(stream)),
+            Eviction::ObstructingResponse(waiter) => {
+                self.on_ended(self.core_handle.readers().end(MemoryHolder::Response(waiter)).into());
+            }
+            Eviction::MemoryWanted(bytes) => {
+                self.census.largest_client_bytes = take_census(node, &self.core_handle);
+                self.core_handle.connection_memory().make_room(bytes);
             }
         }
-        if let Some(result) = read {
-            node.pass(FurtherInput::CheckpointRead(result.map_err(|error| error.to_string())));
-        }
+    }
 
+    /// Updates the account if that is due. What the node has to know of that is added to its next `inputs`.
+    pub fn after_turn(&mut self, now: Instant, node: &Node, inputs: &mut Vec<Input>) {
         let turnover_bytes = node.memory_turnover_bytes();
         let grown_bytes = turnover_bytes.saturating_sub(self.last_turnover_bytes);
         self.last_turnover_bytes = turnover_bytes;
@@ -148,7 +117,7 @@ impl MemoryKeeper {
         }
         if now >= self.due || is_burst {
             self.turnover_bytes = turnover_bytes;
-            self.update(now, node);
+            self.update(now, node, inputs);
         }
         if now >= self.due {
             self.due = now.plus_ns(INTERVAL_NS);
@@ -156,7 +125,6 @@ impl MemoryKeeper {
             connections.set_write_room(node.write_room_bytes());
             connections.tick(now, node.request_timeout_ns());
         }
-        self.restraints.serve_operators(now, node, &self.core_handle);
     }
 
     fn end_if_unread(&self, holder: MemoryHolder) {
@@ -173,7 +141,7 @@ impl MemoryKeeper {
         }
     }
 
-    fn update(&mut self, now: Instant, node: &mut ObservedNode) {
+    fn update(&mut self, now: Instant, node: &Node, inputs: &mut Vec<Input>) {
         let connections = self.core_handle.connection_memory().clone();
         let mut account = node.memory();
         let known = std::mem::take(&mut account.program);
@@ -186,7 +154,6 @@ impl MemoryKeeper {
 
         self.core_handle.identify_clients(node);
         self.restraints.update(now, node, &self.core_handle, shares.and_then(|shares| shares.lease_bytes));
-        self.quotas.iter_mut().for_each(|quotas| quotas.update(now, node, &self.metrics));
 
         let Some(shares) = shares else { return };
         self.limit_clients(now, node, account.client_bytes(), shares.clients);
@@ -194,7 +161,7 @@ impl MemoryKeeper {
         let mut program = account.program;
         program.largest_client_bytes = self.census.largest_client_bytes;
         if difference_bytes(&program, &known) >= STEP_BYTES {
-            node.pass(FurtherInput::ProgramMemory(program));
+            inputs.push(Input::ProgramMemory(program));
         }
 
         let has_disconnected =
@@ -208,7 +175,7 @@ impl MemoryKeeper {
     }
 
     /// Tells the account what the clients may have, and what each of them holds in the node.
-    fn limit_clients(&mut self, now: Instant, node: &ObservedNode, client_bytes: u64, share: ClientShare) {
+    fn limit_clients(&mut self, now: Instant, node: &Node, client_bytes: u64, share: ClientShare) {
         let has_changed = client_bytes.abs_diff(self.census.client_bytes) >= share.overdraft_bytes / 2;
         let is_due = client_bytes > share.bytes_max / 2 && now.since_ns(self.census.at) >= CENSUS_INTERVAL_NS;
         if has_changed || is_due {

@@ -4,33 +4,27 @@ use std::net::IpAddr;
 use std::ops::Deref;
 
 use holdfast_core::base::{Instant, WaiterId};
-use holdfast_core::{Effects, FurtherInput, FurtherOutput, Input, Node, Options};
+use holdfast_core::{Effects, Input, Node};
 use holdfast_net::peer::Shared;
 
 use super::recording::RecordingWriter;
 use super::timeline::TimelineWriter;
 
-/// A node that can be changed only through these methods, so that a recording misses nothing.
+/// A node that can be changed only through `step`, so that a recording misses nothing.
 pub struct ObservedNode {
     node: Node,
     pub timeline: Option<TimelineWriter>,
     recording: Option<RecordingWriter>,
-    /// Those of the last turn.
-    outputs: Vec<FurtherOutput>,
 }
 
 impl ObservedNode {
-    /// `node` must have received nothing but its `options`.
+    /// `node` must not have taken a turn.
     pub fn new(
         node: Node,
-        options: &Options,
         timeline: Option<TimelineWriter>,
-        mut recording: Option<RecordingWriter>,
+        recording: Option<RecordingWriter>,
     ) -> ObservedNode {
-        if let Some(recording) = &mut recording {
-            options.inputs().for_each(|input| recording.further_input(&input));
-        }
-        ObservedNode { node, timeline, recording, outputs: Vec::new() }
+        ObservedNode { node, timeline, recording }
     }
 
     /// Lets the timeline record when these connections to other members are slow.
@@ -38,13 +32,6 @@ impl ObservedNode {
         if let Some(timeline) = &mut self.timeline {
             timeline.watch_links(connections.round_trips.clone());
         }
-    }
-
-    pub fn pass(&mut self, input: FurtherInput) {
-        if let Some(recording) = &mut self.recording {
-            recording.further_input(&input);
-        }
-        self.node.pass(input);
     }
 
     /// `address_of` returns the address of a client that waits.
@@ -65,24 +52,17 @@ impl ObservedNode {
         if cfg!(madsim) {
             self.node.assert_invariants();
         }
-        self.outputs.clear();
-        self.outputs.extend(std::iter::from_fn(|| self.node.next_output()));
         if let Some(recording) = &mut self.recording {
             recording.after_turn(&effects.list);
         }
         if let Some(timeline) = &mut self.timeline {
-            timeline.after_turn(&self.node, &effects.list, &self.outputs, &address_of);
+            timeline.after_turn(&self.node, &effects.list, &address_of);
         }
     }
 
     /// Records that the run ends without a failure.
     pub fn on_shutdown(&self) {
         self.recording.iter().for_each(RecordingWriter::on_shutdown);
-    }
-
-    /// The further outputs of the last turn.
-    pub fn outputs(&self) -> &[FurtherOutput] {
-        &self.outputs
     }
 }
 

@@ -8,15 +8,16 @@ use holdfast_core::node::PastSize;
 use super::recovery::objection_time;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
-use crate::disk::ledger_writer::read_ledger;
+use crate::disk::ledger_writer::{read_consent, read_ledger};
 
 /// The history that `--auto-free-space` keeps.
 const RETENTION_NS: u64 = 60_000_000_000;
 
 /// `past_size`: what the last run that served clients has recorded.
-pub(crate) fn node_options(config: &ServerConfig, disk: &impl Disk, past_size: Option<PastSize>) -> Options {
+pub(super) fn node_options(config: &ServerConfig, disk: &impl Disk, past_size: Option<PastSize>) -> Options {
     let mut options = options_of_flags(config);
     options.ledger = read_ledger(disk);
+    options.accepted_loss = read_consent(disk);
     options.past_size = past_size;
     options
 }

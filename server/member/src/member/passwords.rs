@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use holdfast_core::Input;
 use holdfast_core::request::Secret;
 use tokio::sync::mpsc;
 
@@ -115,7 +116,7 @@ fn run_job(next: Job, waiting: &mut Vec<Job>, cost: u32) -> Vec<Event> {
         Job::Hash { job, password } => {
             let hash = bcrypt::hash_with_salt(&password.0, cost, rand::random())
                 .expect("the cost is valid, and the core refuses passwords that are too long for bcrypt");
-            vec![Event::PasswordHashed { job, hash: Secret::new(hash.to_string()) }]
+            vec![Event::Input(Input::PasswordHashed { job, hash: Secret::new(hash.to_string()) })]
         }
         Job::Check { job, password, hash } => {
             // An invalid hash, or an empty one, matches no password.
@@ -131,7 +132,7 @@ fn run_job(next: Job, waiting: &mut Vec<Job>, cost: u32) -> Vec<Event> {
                 }
                 _ => true,
             });
-            let result = |job| Event::PasswordChecked { job, fits, entropy: rand::random() };
+            let result = |job| Event::Input(Input::PasswordChecked { job, fits, entropy: rand::random() });
             jobs.into_iter().map(result).collect()
         }
     }
@@ -146,14 +147,14 @@ mod tests {
     fn hash_of(password: &'static str) -> Secret {
         let request = Job::Hash { job: 1, password: Secret::new(password) };
         match run_job(request, &mut Vec::new(), 4).pop() {
-            Some(Event::PasswordHashed { job: 1, hash }) => hash,
+            Some(Event::Input(Input::PasswordHashed { job: 1, hash })) => hash,
             other => panic!("{other:?}"),
         }
     }
 
     fn fits(password: &'static str, hash: Secret) -> bool {
         match run_job(check(2, password, &hash), &mut Vec::new(), 4).pop() {
-            Some(Event::PasswordChecked { job: 2, fits, .. }) => fits,
+            Some(Event::Input(Input::PasswordChecked { job: 2, fits, .. })) => fits,
             other => panic!("{other:?}"),
         }
     }
@@ -187,7 +188,9 @@ mod tests {
         let mut jobs = Vec::new();
         let mut tokens = BTreeSet::new();
         for event in results {
-            let Event::PasswordChecked { job, fits: true, entropy } = event else { panic!("{event:?}") };
+            let Event::Input(Input::PasswordChecked { job, fits: true, entropy }) = event else {
+                panic!("{event:?}")
+            };
             jobs.push(job);
             tokens.insert(entropy);
         }
@@ -209,7 +212,7 @@ mod tests {
         drop(sender);
         run_jobs(jobs, 4, &events).await;
         for expected in [3, 2, 1] {
-            let Ok(Event::PasswordHashed { job, .. }) = results.try_recv() else {
+            let Ok(Event::Input(Input::PasswordHashed { job, .. })) = results.try_recv() else {
                 panic!("the result of job {expected} is missing")
             };
             assert_eq!(job, expected);

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{FullRule, QuotasState};
-use holdfast_core::FurtherInput;
 use holdfast_core::base::Instant;
 use holdfast_core::quotas::{CREATION_PERCENT, GroupUse, QuotaRules, WARNING_PERCENT};
+use holdfast_core::{Input, Node};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
-use super::observed_node::ObservedNode;
 use crate::config::quotas::QuotasFile;
+use crate::event::Event;
 use crate::host::worker;
 use crate::metrics::Metrics;
 
@@ -40,25 +40,25 @@ struct Contents {
 
 impl Quotas {
     /// Errors: the system cannot start a thread.
-    pub fn start(file: QuotasFile, core_handle: &CoreHandle) -> io::Result<Quotas> {
+    pub fn start(
+        file: QuotasFile,
+        core_handle: &CoreHandle,
+        events: mpsc::UnboundedSender<Event>,
+    ) -> io::Result<Quotas> {
         let (sender, contents) =
             watch::channel(Contents { rules: Arc::clone(&file.rules), is_outdated: false });
-        let member = core_handle.clone();
-        worker::start("quotas-file", move || follow(file, sender, member))?;
+        worker::start("quotas-file", move || follow(file, sender, events))?;
 
         Ok(Quotas { contents, core_handle: core_handle.clone(), fullest: BTreeMap::new(), due: Instant(0) })
     }
 
-    pub fn update(&mut self, now: Instant, node: &mut ObservedNode, metrics: &Metrics) {
+    pub fn update(&mut self, now: Instant, node: &Node, metrics: &Metrics) {
         if now < self.due {
             return;
         }
         self.due = now.plus_ns(INTERVAL.as_nanos() as u64);
 
-        let contents = self.contents.borrow_and_update();
-        if contents.has_changed() {
-            node.pass(FurtherInput::PrefixQuotas(Arc::clone(&contents.rules)));
-        }
+        let contents = self.contents.borrow();
         let is_outdated = contents.is_outdated;
         let rules_hash = contents.rules.hash().unwrap_or(0);
         drop(contents);
@@ -104,10 +104,10 @@ pub(super) fn refusal(group: &GroupUse) -> String {
 
 /// Reads the file until the member ends. An editor may be in the middle of writing it, so new contents count only when
 /// they are read twice.
-async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, member: CoreHandle) {
+async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, events: mpsc::UnboundedSender<Event>) {
     let mut accepted = Ok(QuotaRules::clone(&file.rules));
     let mut previous = accepted.clone();
-    while tokio::time::timeout(INTERVAL, member.stopped()).await.is_err() {
+    while tokio::time::timeout(INTERVAL, events.closed()).await.is_err() {
         // Errors are compared by their texts, so that each is logged once.
         let read = file.read().map_err(|error| error.to_string());
         if read == previous && read != accepted {
@@ -119,7 +119,10 @@ async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, member: Cor
                     } else {
                         info!("read new rules from --quotas-file");
                     }
-                    contents.send_replace(Contents { rules: Arc::new(rules.clone()), is_outdated: false });
+                    let rules = Arc::new(rules.clone());
+                    // If the core loop has ended, so does this one.
+                    events.send(Event::Input(Input::PrefixQuotas(Arc::clone(&rules)))).ok();
+                    contents.send_replace(Contents { rules, is_outdated: false });
                 }
                 Err(error) => {
                     warn!(error, "cannot use --quotas-file; the earlier rules stay in force");

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::base::Instant;
-use holdfast_core::{Effect, FurtherInput, Input};
+use holdfast_core::{Effect, Input};
 use holdfast_incident::recording::{Opening, Recorder};
 use tracing::{info, warn};
 
@@ -71,10 +71,6 @@ impl RecordingWriter {
             Ok(RecordingWriter { recorder, files, frames: Some(frames), written, ends_frame: true })
         };
         start().map_err(|error| RecordingError { directory: settings.directory.clone(), error })
-    }
-
-    pub fn further_input(&mut self, input: &FurtherInput) {
-        self.recorder.further_input(input);
     }
 
     pub fn before_turn(&mut self, now: Instant, inputs: &[Input]) {

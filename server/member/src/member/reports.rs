@@ -1,16 +1,15 @@
-//! Passes the ends of requests, and the entries that the node has applied, to the log and the metrics.
+//! Passes the ends of requests to the log and the metrics.
 
-use holdfast_core::boundary::FurtherOutput;
 use holdfast_core::node::Node;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
-use holdfast_net::core_handle::{Origin, ServerInfo};
+use holdfast_net::core_handle::Origin;
 
+use crate::logs;
 use crate::logs::requests::RequestLog;
 use crate::metrics::requests::{self, Kind, RequestTimer, SLOW_READ_MIN};
 use crate::metrics::{Metrics, Share};
-use crate::{logs, metrics};
 
 /// A request that has no response yet.
 #[derive(Debug)]
@@ -88,25 +87,5 @@ fn on_promotion(node: &Node, metrics: &Metrics, refusal: Option<Status>) {
     requests::count_promotion(metrics, refusal);
     if let Some(status) = refusal {
         logs::requests::refused_promotion(node.id(), status);
-    }
-}
-
-/// The number of entries that a turn with these outputs has applied for other members. Those of this member have
-/// replies.
-pub fn foreign_entry_count(outputs: &[FurtherOutput], identity: &ServerInfo) -> usize {
-    let proposers = outputs.iter().filter_map(|output| match output {
-        FurtherOutput::EntryApplied(report) => Some(report.header.id.member),
-        _ => None,
-    });
-    proposers.filter(|member| *member != identity.member_id).count()
-}
-
-/// Logs and counts the entries among the outputs of a turn.
-pub fn on_entries(outputs: &[FurtherOutput], identity: &ServerInfo, metrics: &Metrics, share: Share) {
-    for output in outputs {
-        if let FurtherOutput::EntryApplied(report) = output {
-            logs::entries::write(report, identity);
-            metrics::entries::count(metrics, report, share);
-        }
     }
 }

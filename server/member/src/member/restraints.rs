@@ -86,30 +86,32 @@ impl Restraints {
         self.closed_noted_at = now;
     }
 
-    /// Serves the requests of `holdfastctl top` and `holdfastctl client`. Their callers may no longer wait.
-    pub fn serve_operators(&mut self, now: Instant, node: &Node, core_handle: &CoreHandle) {
-        for request in core_handle.take_usage_requests() {
-            core_handle.identify_clients(node);
-            let clients = || {
-                usage::take_census(node, core_handle);
-                core_handle.connection_memory().clients()
-            };
-            match request {
-                UsageRequest::Turns { earlier, reply } => {
-                    drop(reply.send(usage::of_turns(&clients(), &earlier)))
-                }
-                UsageRequest::Read { earlier, reply } => {
-                    self.note_closed(now, core_handle);
-                    let clients = usage::of_clients(&clients(), &earlier, &self.lease_owners);
-                    let blocks = self.blocks.report(now);
-                    reply
-                        .send(UsageResponse { header: None, clients, groups: usage::of_groups(node), blocks })
-                        .ok();
-                }
-                UsageRequest::Disconnect { request, caller, reply } => {
-                    let connections = core_handle.connection_memory().connections();
-                    reply.send(self.blocks.disconnect(now, &request, &connections, caller)).ok();
-                }
+    /// Serves a request of `holdfastctl top` and `holdfastctl client`. Its caller may no longer wait.
+    pub fn serve_operator(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        core_handle: &CoreHandle,
+        request: UsageRequest,
+    ) {
+        core_handle.identify_clients(node);
+        let clients = || {
+            usage::take_census(node, core_handle);
+            core_handle.connection_memory().clients()
+        };
+        match request {
+            UsageRequest::Turns { earlier, reply } => drop(reply.send(usage::of_turns(&clients(), &earlier))),
+            UsageRequest::Read { earlier, reply } => {
+                self.note_closed(now, core_handle);
+                let clients = usage::of_clients(&clients(), &earlier, &self.lease_owners);
+                let blocks = self.blocks.report(now);
+                reply
+                    .send(UsageResponse { header: None, clients, groups: usage::of_groups(node), blocks })
+                    .ok();
+            }
+            UsageRequest::Disconnect { request, caller, reply } => {
+                let connections = core_handle.connection_memory().connections();
+                reply.send(self.blocks.disconnect(now, &request, &connections, caller)).ok();
             }
         }
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join;
 use holdfast_api::clock::WallClock;
-use holdfast_core::Options;
 use holdfast_core::boundary::Limits;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::{AutoCompaction, Node};
@@ -23,10 +22,9 @@ use holdfast_net::tokens::SignedTokens;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
-use super::memory::MemoryKeeper;
-use super::options::node_options;
-use super::recovery::RecoveryQueues;
-use super::verdict_log::VerdictLog;
+use super::inbox::Inbox;
+use super::observers::Observers;
+use super::quotas::Quotas;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
@@ -40,9 +38,9 @@ use crate::host::worker::{self, Worker};
 use crate::http::Versions;
 use crate::http::peer_port::PeerEndpoints;
 use crate::journal::JournalWriter;
-use crate::member::boot::{Opened, StartError, Stored, open_with, read_with};
+use crate::member::boot::{Opened, StartError, Stored, open, read};
 use crate::member::clock::{HostClock, MemberClock};
-use crate::member::core_loop::{CoreLoop, CoreLoopParts, ExitReason};
+use crate::member::core_loop::{Calls, CoreLoop, ExitReason, Links, Turns, Workers};
 use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
 use crate::member::recording::RecordingWriter;
@@ -92,7 +90,8 @@ struct Assembled<D, C> {
     metrics: Metrics,
     events: mpsc::UnboundedSender<Event>,
     published: tokio::sync::oneshot::Receiver<()>,
-    core: CoreLoop<C>,
+    core: CoreLoop<D, C>,
+    inbox: Inbox,
     writers: Writers<D>,
     guards: Guards<D>,
     links: PeerLinks,
@@ -128,8 +127,7 @@ pub async fn start<D: Disk, C: MemberClock>(
     limits: Limits,
     host: Host<D, C>,
 ) -> Result<Member, StartError> {
-    let past_size = host.journal.past_size();
-    let stored = read_with(config, &host, &limits, past_size, node_options(config, &host.disk, past_size))?;
+    let stored = read(config, &host, &limits, host.journal.past_size())?;
     start_from(config, limits, host, stored).await
 }
 
@@ -141,9 +139,9 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     stored: Stored,
 ) -> Result<Member, StartError> {
     let assembled = assemble(config, limits, host, stored).await?;
-    let Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links } =
+    let Assembled { core_handle, identity, metrics, events, published, core, inbox, writers, guards, links } =
         assembled;
-    let last_verdict = core.last_verdict();
+    let last_verdict = core.observers.last_verdict.subscribe();
     let Writers { log, spares, watermark, checkpoints } = writers;
     let Guards { ledger, scrubber, scrub_requests } = guards;
     let reads_back = Arc::clone(&scrubber.has_found_damage);
@@ -172,7 +170,7 @@ pub async fn start_from<D: Disk, C: MemberClock>(
         tokio::join!(dial_all(dials), peer_listener.open(service, endpoints, peer_core_handle));
     })
     .map_err(StartError::Thread)?;
-    let mut core = worker::start("core", move || core.run()).map_err(StartError::Thread)?;
+    let mut core = worker::start("core", move || core.run(inbox)).map_err(StartError::Thread)?;
     if let Some(reconciler) = reconciler {
         core = worker::start_with_sockets("members-file", move || {
             reconcile(reconciler, identity, core, last_verdict)
@@ -217,10 +215,8 @@ async fn assemble<D: Disk, C: MemberClock>(
         open(config, &host, limits, stored).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
-    let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
+    let (core_handle, calls) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     let metrics = new_metrics(config, identity, &core_handle);
-    let memory =
-        MemoryKeeper::new(config, &core_handle, &metrics, disk.clone()).map_err(StartError::Thread)?;
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(
         config.store.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns),
@@ -249,88 +245,59 @@ async fn assemble<D: Disk, C: MemberClock>(
         events: events.clone(),
         metrics: metrics.disk.clone(),
     };
-    let (guards, recovery) = new_guards(opening.options.ledger, &mut node, &disk, &metrics);
-    let spares = Spares { disk, requests, log: work.downgrade() };
+    let (guards, ledger) = new_guards(opening.options.ledger, &disk, &events, &metrics);
+    let spares = Spares { disk: disk.clone(), requests, log: work.downgrade() };
+    let (introductions, meetings) = Introductions::new();
     let (peers, links, peer_events) =
-        new_peer_links(config, &node, identity, known, &metrics, peer_listener, &recovery);
+        new_peer_links(config, &node, identity, known, &metrics, peer_listener, &introductions);
     node.watch_links(links.service.shared());
-    let parts = CoreLoopParts {
+
+    let inbox = Inbox::new(event_queue, meetings, peer_events, calls);
+    let passwords = Passwords::start(config.auth.bcrypt_cost, &events).map_err(StartError::Thread)?;
+    let quotas = config.quotas.clone().map(|file| Quotas::start(file, &core_handle, events.clone()));
+    let quotas = quotas.transpose().map_err(StartError::Thread)?;
+    let unreachable_reporter = UnreachableReporter::new(identity.member_id, &config.listen.peer_urls);
+    let core = CoreLoop {
+        observers: Observers::new(
+            config,
+            &node,
+            core_handle.clone(),
+            metrics.clone(),
+            journal,
+            progress,
+            quotas,
+        ),
+        node,
+        calls: Calls::new(config, &core_handle, &metrics),
+        links: Links { peers, introductions, unreachable_reporter },
+        workers: Workers { log: work, checkpoints: checkpoint_sender, ledger, passwords, disk },
         core_handle: core_handle.clone(),
-        inbox,
-        events: event_queue,
-        peers,
-        unreachable_reporter: UnreachableReporter::new(identity.member_id, &config.listen.peer_urls),
-        peer_events,
-        log: work,
-        checkpoints: checkpoint_sender,
-        passwords: Passwords::start(config.auth.bcrypt_cost, &events).map_err(StartError::Thread)?,
-        metrics: metrics.clone(),
         clock: clock.begin(),
         tick_ns: u64::try_from(config.raft.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
-        slow_apply: config.monitoring.warning_apply_duration,
-        auto_compaction: config.store.auto_compaction,
         publish: Some(publish),
-        journal,
-        progress,
+        turns: Turns::default(),
     };
-    let core = CoreLoop::new(node, memory, recovery, parts, config.clients.record_addresses);
     let writers = Writers { log, spares, watermark, checkpoints };
-    Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links })
+    Ok(Assembled { core_handle, identity, metrics, events, published, core, inbox, writers, guards, links })
 }
 
-/// Returns the node with all its options.
-async fn open<D: Disk, C>(
-    config: &ServerConfig,
-    host: &Host<D, C>,
-    limits: Limits,
-    stored: Stored,
-) -> Result<Opened, StartError> {
-    let options = || node_options(config, &host.disk, host.journal.past_size());
-    let mut opened =
-        open_with(config, host, limits, stored, &host.peer_listener.transport(), options).await?;
-
-    // `boot::read` has opened this node without options, since its caller might have driven the node itself.
-    if opened.opening.options == Options::minimal() {
-        opened.opening.options = options();
-        opened.opening.options.inputs().for_each(|input| opened.node.pass(input));
-    }
-    Ok(opened)
-}
-
-/// Creates the guards of a node that has not taken a turn. Also returns the core loop's end of them.
+/// Creates the guards. Also returns the queue for the contents of the ledger.
 fn new_guards<D: Disk>(
     stored_ledger: Option<Bytes>,
-    node: &mut ObservedNode,
     disk: &D,
+    events: &mpsc::UnboundedSender<Event>,
     metrics: &Metrics,
-) -> (Guards<D>, RecoveryQueues) {
-    let (inputs, input_queue) = mpsc::unbounded_channel();
-    let (ledger, contents) = LedgerWriter::new(disk.clone(), stored_ledger, inputs.clone());
-    if let Some(consent) = ledger.read_consent() {
-        node.pass(consent);
-    }
-
+) -> (Guards<D>, mpsc::UnboundedSender<Bytes>) {
+    let (ledger, contents) = LedgerWriter::new(disk.clone(), stored_ledger, events.clone());
     let (requests, scrub_requests) = mpsc::unbounded_channel();
-    let metrics = metrics.disk.clone();
     let scrubber = LogScrubber {
         disk: disk.clone(),
         requests,
-        inputs,
+        events: events.clone(),
         has_found_damage: Arc::default(),
-        metrics: metrics.clone(),
+        metrics: metrics.disk.clone(),
     };
-
-    let (introductions, meetings) = Introductions::new();
-    let queues = RecoveryQueues {
-        introductions,
-        meetings,
-        inputs: input_queue,
-        ledger: contents,
-        metrics,
-        verdicts: VerdictLog::default(),
-        last_verdict: watch::Sender::default(),
-    };
-    (Guards { ledger, scrubber, scrub_requests }, queues)
+    (Guards { ledger, scrubber, scrub_requests }, contents)
 }
 
 /// Starts the timeline and the recording of a node.
@@ -346,7 +313,7 @@ fn observe(
         config.storage.recording.as_ref().map(|settings| RecordingWriter::start(settings, opening, disk));
     let recording = recording.transpose()?;
     let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::opened(opening), wall, queue));
-    Ok(ObservedNode::new(node, &opening.options, timeline, recording))
+    Ok(ObservedNode::new(node, timeline, recording))
 }
 
 fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> core_handle::ServerInfo {
@@ -390,7 +357,7 @@ fn new_peer_links(
     known: Vec<request::Member>,
     metrics: &Metrics,
     peer_listener: PeerListener,
-    recovery: &RecoveryQueues,
+    introductions: &Introductions,
 ) -> (Peers, PeerLinks, mpsc::UnboundedReceiver<PeerEvent>) {
     let Identity { cluster_id, member_id } = identity;
     let peer_urls = config.cluster.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
@@ -398,7 +365,7 @@ fn new_peer_links(
     let (dial, dials) = mpsc::unbounded_channel();
     let (publish, roster) = watch::channel(Roster { members: known.clone(), ..Roster::default() });
     let local = PeerIdentity { cluster_id, member_id, peer_urls };
-    let (transport, introductions) = (peer_listener.transport(), recovery.introductions.clone());
+    let (transport, introductions) = (peer_listener.transport(), introductions.clone());
     let mut shared =
         Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), transport, introductions);
     shared.timeouts = config.machine.peer_timeouts;

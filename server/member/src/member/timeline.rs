@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_api::clock::WallClock;
 use holdfast_core::base::{Instant, WaiterId};
-use holdfast_core::{Effect, FurtherOutput, Input, Node};
+use holdfast_core::{Effect, Input, Node};
 use holdfast_incident::event::Run;
 use holdfast_incident::{Entry, Event, Observer};
 use holdfast_net::peer::{PeerNote, RoundTrips};
@@ -80,11 +80,9 @@ impl TimelineWriter {
         &mut self,
         node: &Node,
         effects: &[Effect],
-        outputs: &[FurtherOutput],
         address_of: impl Fn(WaiterId) -> Option<IpAddr>,
     ) {
         self.observer.after_turn(node, effects, address_of);
-        outputs.iter().for_each(|output| self.observer.on_output(output));
         self.waiting.append(&mut self.observer.take_entries());
         // Half of the queue is left to the actions of operators.
         while !self.waiting.is_empty() && self.journal.capacity() > self.journal.max_capacity() / 2 {

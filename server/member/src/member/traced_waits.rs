@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use holdfast_core::base::{LogIndex, WaiterId};
+use holdfast_core::boundary::Note;
 use holdfast_core::node::LogProgress;
-use holdfast_core::{FurtherOutput, Node, Status};
+use holdfast_core::{Effect, Node, Status};
 use holdfast_net::spans::Span;
 
 /// Limit for the turns that are remembered. Only a member that applies nothing reaches it.
@@ -48,7 +49,7 @@ impl TracedWaits {
         self.requests.insert(waiter, TracedRequest { span, taken_at, counter: None });
     }
 
-    pub fn after_turn(&mut self, node: &Node, outputs: &[FurtherOutput], began_at: Instant) {
+    pub fn after_turn(&mut self, node: &Node, effects: &[Effect], began_at: Instant) {
         let log = node.log_progress();
         if self.turns.back().is_none_or(|turn| turn.log != log) && self.turns.len() < TURNS_MAX {
             self.turns.push_back(Turn { began_at, log });
@@ -63,8 +64,8 @@ impl TracedWaits {
             }
         }
 
-        for output in outputs {
-            if let FurtherOutput::EntryApplied(entry) = output
+        for effect in effects {
+            if let Effect::Note(Note::EntryApplied(entry)) = effect
                 && (entry.header.id.member, entry.header.id.epoch) == (node.id(), node.proposal_epoch())
                 && let Some(waiter) = self.proposed.remove(&entry.header.id.counter)
             {

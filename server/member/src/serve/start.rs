@@ -27,7 +27,6 @@ use crate::journal::{self, JournalWriter};
 use crate::logs::announce::announce;
 use crate::member::boot::{self, StartError, Stored};
 use crate::member::clock::HostClock;
-use crate::member::options::node_options;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::ports::Secured;
@@ -186,7 +185,7 @@ fn read_data(
 ) -> Result<Option<Stored>, ServeError> {
     let storage = &config.storage;
     let past_size = journal::read_size(&directory.member);
-    match boot::read_with(config, host, limits, past_size, node_options(config, &host.disk, past_size)) {
+    match boot::read(config, host, limits, past_size) {
         Ok(stored) => {
             // The threads that start next would settle in what the reading has freed.
             crate::host::memory::collect(true);

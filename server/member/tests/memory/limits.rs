@@ -1,11 +1,12 @@
 //! Under a limit, a member refuses what grows, and serves what frees memory.
 
+use holdfast_core::Options;
 use holdfast_core::auth::Secret;
-use holdfast_core::memory::ProgramMemory;
+use holdfast_core::memory::{ProgramMemory, Shares};
 use holdfast_core::read::READ_WITHOUT_MEMORY;
 use holdfast_core::request::{Alarm, AuthResponse, PutRequest};
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
-use holdfast_core::{FurtherInput, Request, Response, Status};
+use holdfast_core::{Input, Request, Response, Status};
 
 use crate::member::{MIB, Member, add_user, delete_before, grant, key, list, log_in, put};
 
@@ -83,13 +84,16 @@ fn list_of_long_values_needs_no_spare_memory() {
 
 #[test]
 fn data_without_a_reserve_is_deleted_in_parts() {
-    let mut member = Member::start();
+    let mut member = Member::with_limit(4 * LIMIT_BYTES);
     member.fill(130_000, |n| put(key(n, 100), 10, 0));
-    member.node.pass(FurtherInput::MemoryLimit(LIMIT_BYTES));
+
+    // The rest of the process leaves the data only what it would have under a quarter of the limit.
+    let other_bytes = Shares::at_start(4 * LIMIT_BYTES).data_bytes - Shares::at_start(LIMIT_BYTES).data_bytes;
+    member.run(vec![Input::ProgramMemory(ProgramMemory { other_bytes, ..ProgramMemory::default() })]);
     assert_eq!(member.call(delete_before("l".into())), Err(Status::NoSpace));
     for end in (26_000..=130_000).step_by(26_000) {
         member.call(delete_before(key(end, 100))).expect("a fifth fits");
-        assert!(member.node.memory().used_bytes() < LIMIT_BYTES);
+        assert!(member.node.memory().data_bytes() < LIMIT_BYTES);
         member.compact();
     }
     assert_eq!(member.node.gauges().keys, 0);
@@ -98,17 +102,19 @@ fn data_without_a_reserve_is_deleted_in_parts() {
 #[test]
 fn memory_that_nothing_explains_leaves_less_for_the_data() {
     let mut member = Member::with_limit(LIMIT_BYTES);
-    let mut program = ProgramMemory::default();
-    program.other_bytes = LIMIT_BYTES / 2;
-    member.node.pass(FurtherInput::ProgramMemory(program));
+    let program = ProgramMemory { other_bytes: LIMIT_BYTES / 2, ..ProgramMemory::default() };
+    member.run(vec![Input::ProgramMemory(program)]);
     fill_with_small_keys(&mut member);
     assert!(member.node.memory().data_bytes() < LIMIT_BYTES * 3 / 8);
 }
 
 #[test]
 fn store_that_frees_space_runs_on_and_keeps_a_minute_of_history() {
-    let mut member = Member::with_limit(LIMIT_BYTES);
-    member.node.pass(FurtherInput::FreeSpace { retention_ns: 60_000_000_000 });
+    let mut member = Member::with_options(Options {
+        memory_limit_bytes: Some(LIMIT_BYTES),
+        free_space_retention_ns: Some(60_000_000_000),
+        ..Options::minimal()
+    });
     for _ in 0..100 {
         member.fill(40, |n| put(key(n, 20), 24_000, 0));
         member.wait(5);

@@ -1,13 +1,14 @@
 //! The only voter of a cluster, without a disk.
 
+use holdfast_core::Options;
 use holdfast_core::base::{LeaseId, StreamId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{
     AuthRequest, CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Secret,
 };
 use holdfast_core::{
-    Boot, Bootstrap, Config, Credentials, Effect, Effects, FurtherInput, Input, Instant, Node, Request,
-    Response, Start, Status, WaiterId,
+    Boot, Bootstrap, Config, Credentials, Effect, Effects, Input, Instant, Node, Request, Response, Start,
+    Status, WaiterId,
 };
 
 pub const MIB: u64 = 1 << 20;
@@ -21,22 +22,23 @@ pub struct Member {
 
 impl Member {
     pub fn start() -> Member {
+        Member::with_options(Options::minimal())
+    }
+
+    pub fn with_options(options: Options) -> Member {
+        let options = Options { response_budget_bytes: Some(MIB), event_budget_bytes: Some(MIB), ..options };
         let members = vec![("m0".into(), vec!["http://m0:2380".into()])];
         let bootstrap = Bootstrap { name: "m0".into(), members, token: "memory".into() };
         let config = Config::new(&bootstrap).expect("it is a member");
-        let mut node =
-            Node::open(config, Boot::Fresh(Start::New(bootstrap)), 1, Instant(0)).expect("it is new");
-        node.pass(FurtherInput::ResponseBudget(MIB));
-        node.pass(FurtherInput::EventBudget(MIB));
+        let node = Node::open_with(config, &options, Boot::Fresh(Start::New(bootstrap)), 1, Instant(0))
+            .expect("it is new");
         let mut member = Member { node, delivered: Vec::new(), now: Instant(0), waiter_count: 0 };
         member.wait(1);
         member
     }
 
     pub fn with_limit(limit_bytes: u64) -> Member {
-        let mut member = Member::start();
-        member.node.pass(FurtherInput::MemoryLimit(limit_bytes));
-        member
+        Member::with_options(Options { memory_limit_bytes: Some(limit_bytes), ..Options::minimal() })
     }
 
     /// Takes turns until the node has nothing to do, and returns its replies.
@@ -60,7 +62,7 @@ impl Member {
                     Effect::Deliver { response, .. } if response.canceled || !response.created => {
                         self.delivered.push(response)
                     }
-                    Effect::Halt { why } => panic!("{why}"),
+                    Effect::Halt(why) => panic!("{why}"),
                     _ => {}
                 }
             }
@@ -79,7 +81,7 @@ impl Member {
     pub fn send(&mut self, requests: impl Iterator<Item = Request>) -> Vec<Result<Response, Status>> {
         let input = |request| {
             self.waiter_count += 1;
-            Input::Client { waiter: WaiterId(self.waiter_count), credentials: Credentials::None, request }
+            Input::client(WaiterId(self.waiter_count), Credentials::None, request)
         };
         let inputs = requests.map(input).collect();
         self.run(inputs)

@@ -23,6 +23,7 @@ use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::listen::listen_madsim;
 use holdfast_net::peer::{Block, PeerTransport};
 use holdfast_scenarios::Damage;
+use holdfast_sim::world::wipes::reports_data_loss;
 use madsim::runtime::Handle;
 
 use super::disk::SharedDisk;
@@ -307,7 +308,7 @@ impl SimMember {
                     self.is_removed.store(!self.has_members_file(), Ordering::Relaxed);
                     self.kill(false);
                 }
-                Ok(Err(ExitReason::Halted(why))) if self.is_wiped() && why.contains("member replace") => {
+                Ok(Err(ExitReason::Halted(why))) if self.is_wiped() && reports_data_loss(&why) => {
                     self.kill(false);
                 }
                 ended => self.end(&format!("ended by itself: {ended:?}")),

@@ -61,7 +61,7 @@ enum Outcome {
 impl Deadlines {
     pub fn on_input(&mut self, node: &Node, now: Instant, input: &Input) {
         let (sender, id, may_wait) = match input {
-            Input::Client { waiter, credentials, request: Request::LeaseKeepAlive { id } } => {
+            Input::Client { waiter, credentials, request: Request::LeaseKeepAlive { id }, .. } => {
                 (Sender::Client(*waiter), *id, matches!(credentials, Credentials::Token(_)))
             }
             Input::Peer {
@@ -170,7 +170,7 @@ fn ttl_ns(node: &Node, id: LeaseId) -> Option<u64> {
 /// The receiver of a response, and what the response means if it belongs to a renewal.
 fn response_of(effect: &Effect) -> Option<(Sender, Outcome)> {
     match effect {
-        Effect::Reply { waiter, result } => {
+        Effect::Reply { waiter, result, .. } => {
             let outcome = match result {
                 Ok(Response::LeaseKeepAlive { ttl: 1.., .. }) => Outcome::Confirmed,
                 Err(status) if !is_unknown(*status) => Outcome::Refused,

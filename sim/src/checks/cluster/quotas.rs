@@ -43,6 +43,7 @@ impl Checks {
                 waiter,
                 request,
                 credentials: Credentials::None | Credentials::Certificate(_),
+                ..
             } = input
                 && exceeds_quota(env, machines, m, request)
             {

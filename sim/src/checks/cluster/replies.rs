@@ -84,7 +84,7 @@ impl Checks {
         }
 
         for effect in turn.effects {
-            let Effect::Reply { waiter, result } = effect else { continue };
+            let Effect::Reply { waiter, result, .. } = effect else { continue };
             let number = op_of(*waiter);
             if let Some(dropped) =
                 requests.dropped.remove(&number).filter(|dropped| *dropped < env.counts.turns)

@@ -1,7 +1,7 @@
 //! A member reports each entry that it applies once, and all members report the same about an entry and the state
 //! after it. `history::reports` compares the first report of each with the model.
 
-use holdfast_core::boundary::{Effect, FurtherOutput, Note};
+use holdfast_core::boundary::{Effect, Note};
 use holdfast_core::raft::Payload;
 
 use super::{Checks, Turn};
@@ -67,19 +67,19 @@ impl Checks {
         }
     }
 
-    /// Matches the outputs of a turn with the entries after `before`, from the last one back.
+    /// Matches the notes of a turn with the entries after `before`, from the last one back.
     fn match_reports(&self, env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), Broken> {
         let replayed = self.runs[turn.member].replayed;
         let has_report = |index: &u64| self.reportable.has_report.get(*index as usize - 1) == Some(&true);
         let mut indexes = (before + 1..=turn.gauges.applied).rev().filter(has_report);
         let mut ended = None;
-        for output in turn.outputs.iter().rev() {
-            match output {
-                FurtherOutput::LeaseEnded(lease) if ended.is_some() => {
+        for note in turn.notes().rev() {
+            match note {
+                Note::LeaseEnded(lease) if ended.is_some() => {
                     return Err(broken!("one-lease-per-entry", "reports {lease:?} without its entry"));
                 }
-                FurtherOutput::LeaseEnded(lease) => ended = Some(lease),
-                FurtherOutput::EntryApplied(entry) => {
+                Note::LeaseEnded(lease) => ended = Some(lease),
+                Note::EntryApplied(entry) => {
                     let index = indexes.next().ok_or_else(|| {
                         broken!("report-has-entry", "reports one entry too many: {entry:?}")
                     })?;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use holdfast_core::Node;
-use holdfast_core::base::Instant;
-use holdfast_core::boundary::{Effect, EndedLease, FurtherOutput, Input, Note};
+use holdfast_core::base::{Instant, MemberId};
+use holdfast_core::boundary::{Effect, EndedLease, Input, Note};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Response;
 use holdfast_incident::Observer;
@@ -135,6 +135,18 @@ impl Witness {
             }
             Effect::Disconnect { member } => drop(self.links.remove(&member.0)),
             Effect::Send { message: PeerMessage::Raft(message), .. } => self.on_sent(message),
+            &Effect::Note(Note::LeaderEnded(MemberId(member))) => {
+                self.on_leader_gone(member, Event::LeaderEnded { member })
+            }
+            &Effect::Note(Note::LeaderDisconnected(MemberId(member))) => {
+                self.on_leader_gone(member, Event::LeaderDisconnected { member })
+            }
+            Effect::Note(Note::LeaseEnded(lease)) => self.due.extend(end_of(lease)),
+            Effect::Note(Note::Doubting(why)) => self.due.push_back(Event::Doubting { why: why.clone() }),
+            &Effect::Note(Note::DoubtEnded { is_proved }) => {
+                self.due.push_back(Event::DoubtEnded { is_proved })
+            }
+            Effect::Note(Note::LogRepaired) => self.due.push_back(Event::LogRepaired),
             Effect::Note(note) => self.due.extend(event_of(note)),
             _ => {}
         }
@@ -198,23 +210,6 @@ impl Checks {
         let m = turn.member;
         let Some(witness) = &mut self.runs[m].witness else { return };
         turn.effects.iter().for_each(|effect| witness.on_effect(effect));
-        for output in turn.outputs {
-            match output {
-                FurtherOutput::LeaseEnded(lease) => witness.due.extend(end_of(lease)),
-                FurtherOutput::LeaderEnded(leader) => {
-                    witness.on_leader_gone(leader.0, Event::LeaderEnded { member: leader.0 })
-                }
-                FurtherOutput::LeaderDisconnected(leader) => {
-                    witness.on_leader_gone(leader.0, Event::LeaderDisconnected { member: leader.0 })
-                }
-                FurtherOutput::Doubting(why) => witness.due.push_back(Event::Doubting { why: why.clone() }),
-                &FurtherOutput::DoubtEnded { is_proved, .. } => {
-                    witness.due.push_back(Event::DoubtEnded { is_proved })
-                }
-                FurtherOutput::LogRepaired => witness.due.push_back(Event::LogRepaired),
-                _ => {}
-            }
-        }
         for entry in turn.entries {
             if !witness.take(turn, entry) {
                 let what = format!(

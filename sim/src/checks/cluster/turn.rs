@@ -2,7 +2,8 @@
 
 use holdfast_core::Node;
 use holdfast_core::base::Instant;
-use holdfast_core::boundary::{Effect, Effects, FurtherOutput, Input};
+use holdfast_core::boundary::Note;
+use holdfast_core::boundary::{Effect, Effects, Input};
 use holdfast_core::node::Gauges;
 use holdfast_incident::event::Entry;
 
@@ -24,9 +25,17 @@ pub struct Turn<'a> {
     /// Whether the node has no work left.
     pub is_idle: bool,
     pub effects: &'a [Effect],
-    pub outputs: &'a [FurtherOutput],
     /// What it has added to the timeline.
     pub entries: &'a [Entry],
+}
+
+impl Turn<'_> {
+    pub fn notes(&self) -> impl DoubleEndedIterator<Item = &Note> {
+        self.effects.iter().filter_map(|effect| match effect {
+            Effect::Note(note) => Some(note),
+            _ => None,
+        })
+    }
 }
 
 impl Checks {
@@ -80,7 +89,6 @@ impl Checks {
             was_replaying: self.runs[m].was_replaying,
             is_idle: effects.wake_at.is_none_or(|at| at > now),
             effects: &effects.list,
-            outputs: &machine.timeline.outputs,
             entries: &machine.timeline.entries,
         }
     }
@@ -98,7 +106,7 @@ impl Checks {
         let turn = &self.turn(env, machines, m, effects);
 
         // A node that halts does not finish its turn.
-        if effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
+        if effects.list.iter().any(|effect| matches!(effect, Effect::Halt(_))) {
             return;
         }
         self.runs[m].wake_at = effects.wake_at;
@@ -106,8 +114,8 @@ impl Checks {
         self.check_deadlines(env, turn);
         self.check_reports(env, turn);
         self.check_notes(env, turn);
-        for output in turn.outputs {
-            if let FurtherOutput::FreeingSpace { revision, counter, .. } = output {
+        for note in turn.notes() {
+            if let Note::FreeingSpace { revision, counter, .. } = note {
                 self.on_freeing_space(env, turn, revision.0, *counter);
             }
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::boundary::FurtherOutput;
+use holdfast_core::Effect;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::raft::Payload;
 use holdfast_core::request::{AuthResponse, Request, Response};
@@ -82,14 +82,14 @@ impl Checks {
     }
 
     /// Records the work that the node has counted in its turn.
-    pub fn note_work(&mut self, machines: &Machines, m: usize) {
+    pub fn note_work(&mut self, machines: &Machines, m: usize, effects: &[Effect]) {
         let process = machines[m].process.as_ref().expect("it has just taken a turn");
         let turn = &mut self.runs[m].last_turn;
         turn.work = process.node.turn_work();
 
         turn.has_advanced_load = false;
-        for output in &machines[m].timeline.outputs {
-            if let FurtherOutput::ReadCheckpoint { offset, .. } = *output {
+        for effect in effects {
+            if let Effect::ReadCheckpoint { offset, .. } = *effect {
                 turn.has_advanced_load = std::mem::replace(&mut turn.read_offset, offset) < offset;
             }
         }

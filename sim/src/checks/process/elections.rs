@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{MemberId, WaiterId};
-use holdfast_core::boundary::{Effect, FurtherOutput, Input};
+use holdfast_core::boundary::Note;
+use holdfast_core::boundary::{Effect, Input};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Request;
 use raft::eraftpb::Message;
@@ -135,7 +136,7 @@ impl Leader {
     /// A transfer needs a request or a bad disk, and ends after an election timeout. Source: Raft thesis §3.10.
     fn check_transfers(&mut self, after: &After<'_>) -> Verdict {
         let turn = after.turn;
-        let is_slow = turn.outputs.iter().any(|output| matches!(output, FurtherOutput::SlowDisk { .. }));
+        let is_slow = turn.notes().any(|note| matches!(note, Note::SlowDisk { .. }));
         if after.is_stalled || is_slow || !self.transfers.is_empty() {
             self.transfer_ticks = Some(after.election_ticks + 1);
         }

@@ -34,7 +34,7 @@ impl Reports {
     pub(super) fn check(&mut self, after: &After<'_>) -> Verdict {
         let mut is_defragmented = false;
         for effect in after.turn.effects {
-            let Effect::Reply { waiter, result: Ok(response) } = effect else { continue };
+            let Effect::Reply { waiter, result: Ok(response), .. } = effect else { continue };
             is_defragmented |= matches!(response, Response::Defragment);
             self.check_response(after, *waiter, response)?;
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{Instant, StreamId};
-use holdfast_core::boundary::{Effect, Event, FurtherOutput, Input, StreamOp, UNREAD_NS, WatchResponse};
+use holdfast_core::boundary::{Effect, Event, Eviction, Input, StreamOp, UNREAD_NS, WatchResponse};
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::{After, Before, Verdict, require};
@@ -60,8 +60,8 @@ impl Streams {
             return Ok(());
         }
 
-        for output in after.turn.outputs {
-            if let FurtherOutput::UnreadStream(id) = output {
+        for effect in after.turn.effects {
+            if let Effect::Evict(Eviction::UnreadStream(id)) = effect {
                 self.check_end(after, *id)?;
             }
         }

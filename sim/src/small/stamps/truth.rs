@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use holdfast_core::base::{Key, LeaseId, Revision};
-use holdfast_core::changes::{self, Position, TrailEntry};
+use holdfast_core::changes::{
+    self, ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, Position, TimeInLog, TrailEntry,
+};
 use holdfast_core::stamp::{Author, Cause, Client, Stamp};
 use holdfast_core::state::State;
 use holdfast_core::{Request, Response};
 
 use super::Script;
+use super::answer_of;
 use crate::plan::MS;
 use crate::small::audit::{puts_of, revision_of_write};
 use crate::small::calls::Call;
@@ -26,9 +29,7 @@ struct KeyChange {
 
 impl Script<'_> {
     pub(super) fn check_all(&mut self) -> Outcome {
-        while !changes::trail(self.cluster.node(0).state(), self.position).is_empty() {
-            self.follow_trail(0);
-        }
+        self.read_rest_of_trail()?;
         let times: Vec<i64> = (0..40).map(|_| true_ms(self.cluster.rng.below(self.cluster.now_ns))).collect();
 
         let state = self.cluster.node(0).state();
@@ -51,7 +52,48 @@ impl Script<'_> {
         self.check_trail(&calls, state)?;
         self.check_roles()?;
         times.into_iter().try_for_each(|unix_ms| self.check_time(&calls, state, unix_ms))?;
-        self.answers.iter().try_for_each(|(unix_ms, revision)| self.check_answer(&calls, *unix_ms, *revision))
+
+        // Members have given these answers in any state.
+        for call in &self.cluster.calls.list {
+            if let Request::Changes(query) = &call.request
+                && let ChangesQuery::RevisionAt { unix_ms } = **query
+                && let Some(ChangesAnswer::RevisionAt(TimeInLog { revision: Ok((revision, _)), .. })) =
+                    answer_of(call)
+            {
+                self.check_answer(&calls, unix_ms, revision.0)?;
+            }
+        }
+        self.check_shown_stamps(&known)
+    }
+
+    fn read_rest_of_trail(&mut self) -> Outcome {
+        loop {
+            let number = self.ask_for_trail(0);
+            self.cluster.await_reply(number)?.ok();
+            self.trail_call = Some(number);
+            if !self.take_trail_page() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// A client that asks any member receives the stamps that have been checked.
+    fn check_shown_stamps(&mut self, known: &[KeyChange]) -> Outcome {
+        let known = &known[known.len().saturating_sub(ASKED_MAX)..];
+        let changes =
+            known.iter().map(|change| (change.key.to_vec().into(), Revision(change.revision))).collect();
+        let query =
+            ChangesQuery::Stamps { key: "\0".into(), range_end: "\0".into(), changes, is_linearizable: true };
+        let m = self.cluster.other_than(&[]);
+        let number = self.ask(m, query);
+        self.cluster.await_reply(number)?.ok();
+
+        let stamps =
+            known.iter().map(|change| change.stamp.clone().map(Into::into).ok_or(NoStamp::NotRecorded));
+        let expected = ChangesAnswer::Stamps { stamps: stamps.collect(), hides_authors: false };
+        let is_equal = answer_of(&self.cluster.calls.list[number]) == Some(&expected);
+        require!("read", "stamp-same-on-all", is_equal, "m{m} shows other stamps than it has");
+        Ok(())
     }
 
     /// The numbers of the calls whose revision is known: from their response, or from the value in the store.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, Lsn, MemberId};
+use holdfast_core::boundary::Halt;
 use holdfast_core::boundary::{Effect, Note};
 use holdfast_core::command::{Action, Command};
 use holdfast_core::node::{AutoCompaction, IntegrityChecks};
@@ -61,7 +62,7 @@ impl Faults {
             (PlantedFault::RepeatedResponse, effect @ Effect::Reply { .. }) if self.is_next_due() => {
                 vec![effect.clone(), effect]
             }
-            (PlantedFault::StaleRange, Effect::Reply { waiter, result: Ok(Response::Range(range)) }) => {
+            (PlantedFault::StaleRange, Effect::Reply { waiter, result: Ok(Response::Range(range)), .. }) => {
                 let request = env.history.ops.get(op_of(waiter)).map(|op| &op.request);
                 let is_plain = matches!(request, Some(Request::Range(range)) if range.revision == 0
                     && !range.serializable && !range.count_only && range.limit == 0);
@@ -71,20 +72,33 @@ impl Faults {
                     self.injector.old_response = Some(new_response.clone());
                 }
                 let response = if self.is_next_due() { old } else { None };
-                vec![Effect::Reply { waiter, result: Ok(response.unwrap_or(new_response)) }]
+                vec![Effect::Reply {
+                    waiter,
+                    result: Ok(response.unwrap_or(new_response)),
+                    is_held: false,
+                    full_group: None,
+                }]
             }
             (PlantedFault::HaltsWithoutReason, effect @ Effect::Reply { .. }) if self.is_next_due() => {
-                vec![effect, Effect::Halt { why: "of a planted fault".to_owned() }]
+                vec![
+                    effect,
+                    Effect::Halt(Halt::UnreadableEntry { index: LogIndex(0), why: "of a planted fault" }),
+                ]
             }
-            (PlantedFault::LearnersRefusal, Effect::Reply { waiter, result: Ok(_) })
+            (PlantedFault::LearnersRefusal, Effect::Reply { waiter, result: Ok(_), .. })
                 if self.is_next_due() =>
             {
-                vec![Effect::Reply { waiter, result: Err(Status::NotSupportedForLearner) }]
+                vec![Effect::Reply {
+                    waiter,
+                    result: Err(Status::NotSupportedForLearner),
+                    is_held: false,
+                    full_group: None,
+                }]
             }
             (PlantedFault::EarlyCompaction, Effect::Note(Note::AutoCompaction { revision, counter })) => {
                 vec![Effect::Note(Note::AutoCompaction { revision: revision + 1, counter })]
             }
-            (PlantedFault::IgnoresDataLoss, Effect::Halt { why }) if reports_data_loss(&why) => Vec::new(),
+            (PlantedFault::IgnoresDataLoss, Effect::Halt(why)) if reports_data_loss(&why) => Vec::new(),
             (PlantedFault::WrongReceiver, Effect::Send { message, .. }) if self.is_next_due() => {
                 vec![Effect::Send { to: MemberId(1), message }]
             }

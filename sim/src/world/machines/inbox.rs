@@ -1,6 +1,6 @@
 //! When a node takes its turns, and which inputs it takes together.
 
-use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, Input};
+use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::work::BYTES_PER_UNIT;
 
@@ -20,6 +20,8 @@ const TURN_NS: u64 = 20_000;
 #[derive(Default)]
 pub struct Inbox {
     pub inputs: Vec<Input>,
+    /// Inputs that cause no turn of their own, and precede the others in the next one.
+    pub news: Vec<Input>,
     /// An empty vector with the capacity of earlier inputs.
     spare: Vec<Input>,
     pub tick_is_due: bool,
@@ -29,6 +31,18 @@ pub struct Inbox {
     busy_until_ns: u64,
     /// The time of the last `Event::Wake`.
     wake_at_ns: u64,
+}
+
+impl Inbox {
+    pub fn has_introduction(&self) -> bool {
+        self.news.iter().any(|input| matches!(input, Input::Introduced(_)))
+    }
+}
+
+impl Machine {
+    pub fn add_news(&mut self, input: Input) {
+        self.process.as_mut().expect("it is running").inbox.news.push(input);
+    }
 }
 
 /// A turn of a slow member takes at most so much longer. Otherwise one large message could outlast the recovery phase.
@@ -142,24 +156,29 @@ impl Machines {
         env.trace.fold(inputs.len() as u64);
         env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe::inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
-        process.node.pass(FurtherInput::WallClock(START_MS + wall_ms));
-        for input in &inputs {
-            if let Input::Client { waiter, .. } = input {
-                process.node.pass(FurtherInput::Sender(*waiter, address_of(op_of(*waiter) as u64)));
+        for input in &mut inputs {
+            if let Input::Client { waiter, address, .. } = input {
+                *address = Some(address_of(op_of(*waiter) as u64));
             }
         }
+        process.inbox.news.push(Input::WallClock(START_MS + wall_ms));
+        inputs.splice(..0, process.inbox.news.drain(..));
         timeline.before_turn(env, &process.node, clock, wall_ms, &inputs);
         process.node.step(clock, &mut inputs, &mut effects);
         process.node.assert_invariants();
         process.inbox.spare = inputs;
-        for (counter, waiter) in process.node.take_proposals() {
+        for &(counter, waiter) in process.node.new_proposals() {
             env.history.proposals.insert((process.run, counter), op_of(waiter));
         }
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
         let work_ns = work_ns(env, m, units);
         process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
-        timeline.after_turn(&mut process.node, &effects.list, work_ns);
+        timeline.after_turn(&process.node, &effects.list, work_ns);
+        // The file is read at once, so the next turn is due.
+        if effects.list.iter().any(|effect| matches!(effect, Effect::ReadCheckpoint { .. })) {
+            effects.wake_at = Some(clock);
+        }
         if let Some(wake_at) = effects.wake_at.filter(|wake_at| *wake_at > clock) {
             let at_ns = process.clock.when(wake_at).max(env.clock.now_ns + 1);
             if std::mem::replace(&mut process.inbox.wake_at_ns, at_ns) != at_ns {

@@ -53,7 +53,7 @@ impl Process {
         if is_due {
             let rules = ["*/ 1 warn\na 1 warn\nleak/", "/*/ 1 warn\nb 1 warn\nlea*/"][period as usize % 2];
             let rules = format!("{ROOMY_RULES}{rules} {quota_bytes}").parse().expect("they are valid");
-            self.node.pass(holdfast_core::FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)));
+            self.inbox.news.push(Input::PrefixQuotas(std::sync::Arc::new(rules)));
         }
         is_due
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::base::LogIndex;
-use holdfast_core::boundary::{FurtherInput, Input};
+use holdfast_core::boundary::Input;
 use holdfast_core::checkpoint::Scrub;
 use holdfast_core::checkpoint::files::checkpoint_file;
 
@@ -53,7 +53,7 @@ impl Machines {
     /// On each tick: scrubs the log of a process after new damage, between two appends.
     pub fn scrub_log(&mut self, env: &mut Environment, m: usize) {
         let Machine { disk, directory, process, .. } = &mut self[m];
-        let Process { storage, node, .. } = process.as_mut().expect("it is running");
+        let Process { storage, inbox, .. } = process.as_mut().expect("it is running");
         if storage.scrubbing.log_damage_count == disk.counts.damaged || !storage.log_queue.is_idle() {
             return;
         }
@@ -65,7 +65,7 @@ impl Machines {
             if let Err(damaged) = scrub.step(u64::MAX, read_all) {
                 let through =
                     storage.layout.on_damaged(&damaged).expect("no segment was reclaimed meanwhile");
-                node.pass(FurtherInput::DamagedLog(through));
+                inbox.news.push(Input::DamagedLog(through));
                 directory.has_received = true;
                 return env.log(Some(m), Class::Disk, |names| {
                     format!("{m} finds damage in {damaged}", m = names.of(m))
@@ -103,7 +103,7 @@ impl Machines {
         damaged.retain(|_| is_new);
         for damaged in &damaged {
             process.storage.checkpoints.on_damaged(damaged.index);
-            process.node.pass(FurtherInput::DamagedCheckpoint(damaged.index));
+            process.inbox.news.push(Input::DamagedCheckpoint(damaged.index));
         }
         for damaged in damaged {
             env.log(Some(m), Class::Disk, |names| format!("{m} finds damage in {damaged}", m = names.of(m)));

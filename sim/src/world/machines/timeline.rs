@@ -1,7 +1,7 @@
 //! The timelines of members, which the same observer writes as in the server.
 
 use holdfast_core::base::Instant;
-use holdfast_core::{Config, Effect, FurtherOutput, Input, Node};
+use holdfast_core::{Config, Effect, Input, Node};
 use holdfast_incident::event::{Entry, Run};
 use holdfast_incident::{Incident, Missing, Observer};
 
@@ -24,8 +24,7 @@ pub struct Timeline {
     lines: String,
     /// The clocks when it began: the one of the process, and the wall clock.
     pub began: Option<(Instant, i64)>,
-    /// The further outputs and the entries of the last turn.
-    pub outputs: Vec<FurtherOutput>,
+    /// The entries of the last turn.
     pub entries: Vec<Entry>,
     /// When that process sends its next probes, and those whose responses have not arrived.
     probe_at_ns: u64,
@@ -61,13 +60,10 @@ impl Timeline {
     }
 
     /// `work_ns`: the time that the turn takes.
-    pub fn after_turn(&mut self, node: &mut Node, effects: &[Effect], work_ns: u64) {
-        self.outputs.clear();
-        self.outputs.extend(std::iter::from_fn(|| node.next_output()));
+    pub fn after_turn(&mut self, node: &Node, effects: &[Effect], work_ns: u64) {
         let Some(observer) = &mut self.observer else { return };
         self.busy_ns += work_ns;
         observer.after_turn(node, effects, |_| None);
-        self.outputs.iter().for_each(|output| observer.on_output(output));
         self.entries = observer.take_entries();
         self.lines.extend(self.entries.iter().map(|entry| entry.to_line() + "\n"));
     }

@@ -1,11 +1,13 @@
 //! The membership, and members that stop.
 
+use holdfast_core::base::LogIndex;
 use holdfast_core::base::MemberId;
+use holdfast_core::boundary::Halt;
 use holdfast_core::boundary::Note;
 use holdfast_core::command::RequestId;
 use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
-use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
+use holdfast_core::verdict::{Grounds, Reason, Remedy};
 use holdfast_sim::checks::cluster::members::MemberConfig;
 use holdfast_sim::history::RecordedResponse;
 use holdfast_sim::oracle::members::{Change, MemberTable};
@@ -108,35 +110,41 @@ fn learners() -> Vec<WorldExample> {
     ]
 }
 
-const REMOVED: &str = "permanently removed";
+const UNEXPLAINED: &Halt = &Halt::UnreadableEntry { index: LogIndex(1), why: "of an example" };
 
-const LOST: &str = "the data directory was lost or replaced";
+fn lost_data() -> Halt {
+    Halt::BadData(Box::new(Grounds::new(Reason::LaterRun { witness: None }, Remedy::Replace)))
+}
 
 fn halts() -> Vec<WorldExample> {
     vec![
-        refused("halt", "a member stops without a reason", |w| w.on_halt(0, "")),
-        refused("halt", "a member stops because it was removed, but it was not", |w| w.on_halt(0, REMOVED)),
+        refused("halt", "a member stops without a reason", |w| w.on_halt(0, UNEXPLAINED)),
+        refused("halt", "a member stops because it was removed, but it was not", |w| {
+            w.on_halt(0, &Halt::Removed)
+        }),
         valid("a removed member stops", |w| {
             let id = w.machines[0].id;
             w.checks.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
-            w.on_halt(0, REMOVED);
+            w.on_halt(0, &Halt::Removed);
         }),
         refused("halt", "a removed member stops for another reason", |w| {
             let id = w.machines[0].id;
             w.checks.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
-            w.on_halt(0, "");
+            w.on_halt(0, UNEXPLAINED);
         }),
-        refused("halt", "a member stops because its disk was lost, but it was not", |w| w.on_halt(0, LOST)),
+        refused("halt", "a member stops because its disk was lost, but it was not", |w| {
+            w.on_halt(0, &lost_data())
+        }),
         valid("a member stops because its disk was lost", |w| {
             w.machines[0].directory.is_wiped = true;
-            w.on_halt(0, LOST);
+            w.on_halt(0, &lost_data());
         }),
         refused("halt", "a member whose disk was lost stops for another reason", |w| {
             w.machines[0].directory.is_wiped = true;
-            w.on_halt(0, "");
+            w.on_halt(0, UNEXPLAINED);
         }),
         refused("version", "a member stops for a later state version that does not exist", |w| {
-            w.on_halt(0, STATE_IS_NEWER);
+            w.on_halt(0, &Halt::NewerState);
         }),
     ]
 }

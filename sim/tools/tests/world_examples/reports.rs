@@ -1,7 +1,7 @@
 //! What members report: entries, figures, notes and timelines.
 
 use holdfast_core::base::{Instant, MemberId};
-use holdfast_core::boundary::{Effect, Effects, FurtherOutput, Note};
+use holdfast_core::boundary::{Effect, Effects, Note};
 use holdfast_core::request::Alarm;
 use holdfast_incident::event::{Entry, Event};
 use holdfast_sim::checks;
@@ -20,11 +20,10 @@ pub fn examples() -> Vec<WorldExample> {
 /// The first member applies the last entry that has a report, and reports it so many times.
 fn report(w: &mut World, times: usize) {
     let (index, reported) = w.env.history.reports.last_key_value().expect("entries are reported");
-    let outputs = vec![FurtherOutput::EntryApplied(reported.entry.clone()); times];
+    let list = vec![Effect::Note(Note::EntryApplied(reported.entry.clone())); times];
     w.checks.statuses[0].applied_before = index - 1;
-    let effects = Effects::default();
-    let mut turn = w.checks.turn(&w.env, &w.machines, 0, &effects);
-    turn.outputs = &outputs;
+    let effects = Effects { list, wake_at: None };
+    let turn = w.checks.turn(&w.env, &w.machines, 0, &effects);
     w.checks.check_reports(&mut w.env, &turn);
 }
 

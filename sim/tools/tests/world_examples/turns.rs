@@ -43,7 +43,7 @@ fn arrive(w: &mut World, m: usize, request: Request) {
     op.member = m;
     op.call = call;
     op.request = request.clone();
-    let input = Input::Client { waiter: WaiterId(0), credentials: Credentials::None, request };
+    let input = Input::client(WaiterId(0), Credentials::None, request);
     w.checks.follow_inputs(&w.env, &w.machines, m, &[input]);
 }
 
@@ -102,7 +102,12 @@ fn time_out(w: &mut World, after_ns: u64, has_faults: bool) {
     arrive(w, m, Request::Range(RangeRequest::default()));
     run_for(w, after_ns);
 
-    let effects = effects(vec![Effect::Reply { waiter: WaiterId(0), result: Err(Status::Timeout) }]);
+    let effects = effects(vec![Effect::Reply {
+        waiter: WaiterId(0),
+        result: Err(Status::Timeout),
+        is_held: false,
+        full_group: None,
+    }]);
     let turn = w.checks.turn(&w.env, &w.machines, m, &effects);
     w.checks.check_reply_times(&mut w.env, &turn);
 }
@@ -142,7 +147,12 @@ fn renew(w: &mut World, result: Option<Result<i64, Status>>, has_moved: bool) {
     arrive(w, m, Request::LeaseKeepAlive { id: LEASE });
     w.checks.runs[m].has_tick = true;
     let response = |ttl| Response::LeaseKeepAlive { header: Default::default(), id: LEASE, ttl };
-    let reply = result.map(|result| Effect::Reply { waiter: WaiterId(0), result: result.map(response) });
+    let reply = result.map(|result| Effect::Reply {
+        waiter: WaiterId(0),
+        result: result.map(response),
+        is_held: false,
+        full_group: None,
+    });
     let effects = effects(reply.into_iter().collect());
     let turn = w.checks.turn(&w.env, &w.machines, m, &effects);
     w.checks.check_deadlines(&mut w.env, &turn);

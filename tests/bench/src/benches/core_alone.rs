@@ -1,6 +1,7 @@
 //! Measures the core of a single member in this process. Every write to its disk is reported as durable in the next
 //! turn.
 
+use holdfast_core::Options;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
 use holdfast_core::members::Bootstrap;
@@ -20,11 +21,8 @@ const BATCH: usize = 64;
 pub fn puts(count: u32) -> Figures {
     let mut node = leader();
     let put = |index| PutRequest { key: load::key(index), value: load::value(index), ..Default::default() };
-    let input = |index: u32| Input::Client {
-        waiter: WaiterId(index.into()),
-        credentials: Credentials::None,
-        request: Request::Put(put(index)),
-    };
+    let input =
+        |index: u32| Input::client(WaiterId(index.into()), Credentials::None, Request::Put(put(index)));
     let mut puts = (0..count).map(input).collect::<Vec<_>>().into_iter();
     let mut inputs = Vec::new();
     let mut effects = Effects::default();
@@ -48,7 +46,8 @@ fn leader() -> Node {
     let config =
         node_config(&flags, Limits::default(), Identity { cluster_id: bootstrap.cluster_id(), member_id });
     let mut node =
-        Node::open(config, Boot::Fresh(Start::New(bootstrap)), 0, Instant(0)).expect("a valid start");
+        Node::open_with(config, &Options::minimal(), Boot::Fresh(Start::New(bootstrap)), 0, Instant(0))
+            .expect("a valid start");
     while !node.gauges().is_leader {
         run(&mut node, &mut vec![Input::Tick], &mut Effects::default());
     }

@@ -1,7 +1,7 @@
 //! Handovers of leadership, and requests to followers meanwhile.
 
 use super::*;
-use crate::boundary::{EtcdDifference, FurtherInput};
+use crate::boundary::{EtcdDifference, Input};
 
 #[test]
 fn forwarded_writes_survive_leadership_transfers() {
@@ -83,7 +83,7 @@ fn handover_reaches_the_one_voter_that_does_not_differ_from_etcd() {
         let willing = declining.remove(willing);
         for member in declining {
             let machine = cluster.machines.get_mut(&member).expect("a running member");
-            machine.driver.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+            machine.driver.inputs.push(Input::ComparedWithEtcd(Some(EtcdDifference::Members)));
         }
 
         assert_eq!(cluster.call(leader, Request::HandOver), Ok(Response::MoveLeader));
@@ -97,7 +97,7 @@ fn handover_tries_each_voter_once_and_then_fails() {
     let leader = cluster.leader();
     for member in cluster.others(leader) {
         let machine = cluster.machines.get_mut(&member).expect("a running member");
-        machine.driver.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+        machine.driver.inputs.push(Input::ComparedWithEtcd(Some(EtcdDifference::Members)));
     }
 
     let handover = cluster.send(leader, Request::HandOver);

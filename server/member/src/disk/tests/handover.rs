@@ -5,6 +5,7 @@
 //! takes the part of the core loop: it sends work, receives completions like `CoreLoop::collect`, and ends.
 //! `member/run/schedules.rs` tests the loop itself.
 
+use holdfast_core::Input;
 use holdfast_core::base::Lsn;
 use shuttle::future::{block_on, spawn};
 use shuttle::rand::{Rng, thread_rng};
@@ -42,7 +43,7 @@ fn append_in_turns(fails_at: Option<u64>) {
             for event in events {
                 assert!(!failed, "{event:?} after a failure");
                 match event {
-                    Event::Persisted(through) => {
+                    Event::Input(Input::Persisted { through }) => {
                         assert_eq!(
                             through,
                             Lsn(persisted.0 + 1),

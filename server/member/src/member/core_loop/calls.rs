@@ -1,177 +1,171 @@
 //! The calls and streams of clients, on their way to the node and back.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use ahash::HashMap;
 use holdfast_core::base::{StreamId, WaiterId};
-use holdfast_core::boundary::{FurtherInput, FurtherOutput, Input, StreamOp};
+use holdfast_core::boundary::{Input, StreamOp};
+use holdfast_core::quotas::GroupUse;
 use holdfast_core::{ClientAddress, Credentials, Request, Response, Status};
-use holdfast_net::core_handle::state_questions::StateQuestion;
-use holdfast_net::core_handle::{Inbound, Origin, Reply};
+use holdfast_net::core_handle::{Call, CoreHandle, Inbound, Origin, Reply, ReplyBatch};
 
 use super::CoreLoop;
-use crate::journal::PendingRequest;
-use crate::member::clock::MemberClock;
+use crate::config::ServerConfig;
+use crate::member::memory::MemoryKeeper;
+use crate::member::observers::ObservedCall;
 use crate::member::quotas;
-use crate::member::reports::RequestReport;
 use crate::member::restraints::Sender;
+use crate::member::streams::Streams;
+use crate::metrics::Metrics;
 use crate::users;
 
+/// The clients that wait for a reply or for events.
+pub struct Calls {
+    waiters: HashMap<WaiterId, Waiter>,
+    pub(super) responses: ReplyBatch,
+    pub(super) streams: Streams,
+    pub(super) memory: MemoryKeeper,
+    /// `--record-client-addresses`.
+    records_addresses: bool,
+}
+
 /// A caller that is waiting for its reply.
-pub(super) struct Waiter {
+struct Waiter {
     reply: Reply,
     /// The sender and the user of a request for a lease.
     grantee: Option<Box<(Origin, String)>>,
-    pub pending: PendingRequest,
-    report: RequestReport,
+    observed: ObservedCall,
 }
 
-/// What the outputs of a turn say about its replies.
-#[derive(Default)]
-pub(super) struct ReplyNotes {
-    /// Those that count against the budget for responses.
-    held: BTreeSet<WaiterId>,
-    /// The errors of those that a prefix has no room for.
-    over_quota: BTreeMap<WaiterId, String>,
-}
-
-impl ReplyNotes {
-    pub fn add(&mut self, output: &FurtherOutput) {
-        match output {
-            FurtherOutput::ResponseHeld(waiter) => drop(self.held.insert(*waiter)),
-            FurtherOutput::QuotaExceeded(waiter, group) => {
-                drop(self.over_quota.insert(*waiter, quotas::refusal(group)))
-            }
-            _ => {}
+impl Calls {
+    pub fn new(config: &ServerConfig, core_handle: &CoreHandle, metrics: &Metrics) -> Calls {
+        Calls {
+            // The member chooses the ids, so the keys of the hash need not be secret.
+            waiters: HashMap::with_hasher(ahash::RandomState::with_seeds(0, 0, 0, 0)),
+            responses: ReplyBatch::default(),
+            streams: Streams::new(&metrics.store.watch),
+            memory: MemoryKeeper::new(config, core_handle, metrics),
+            records_addresses: config.clients.record_addresses,
         }
+    }
+
+    pub(super) fn address_of(&self, waiter: WaiterId) -> Option<IpAddr> {
+        self.waiters.get(&waiter)?.observed.pending.address()
     }
 }
 
-impl<C: MemberClock> CoreLoop<C> {
+impl<D, C> CoreLoop<D, C> {
     pub(super) fn on_inbound(&mut self, inbound: Inbound) {
+        let now = self.turns.began_at;
         match inbound {
-            Inbound::Call { waiter, credentials, request, mut reply, origin } => {
-                self.clients.count(self.turn_at, origin, &credentials, &request);
-                self.clients.note_user(origin, self.node.user_of(&credentials));
-                let sender = Sender { origin, credentials: &credentials };
-                if let Err((status, reason)) =
-                    self.memory.restraints.check(self.turn_at, &self.node, &sender, &request)
-                {
-                    self.parts.metrics.memory.refused.inc_by((status == Status::TooManyRequests).into());
-                    return self.responses.push_refusal(reply, status, reason);
-                }
-
-                let report =
-                    RequestReport::begin(&self.node, &self.parts.metrics, origin, (&credentials, &request));
-                let mut pending = PendingRequest::new(&request, self.turn_at, origin, credentials.clone());
-                if !self.records_addresses {
-                    pending.hide_address();
-                } else if let Some(address) = address_of_writer(origin, &request) {
-                    self.node.pass(FurtherInput::Sender(waiter, address));
-                }
-                if pending.is_operator_action() {
-                    pending.identify(&self.node);
-                }
-                let grantee = matches!(request, Request::LeaseGrant(_))
-                    .then(|| Box::new((origin, self.node.user_of(&credentials).to_owned())));
-                if let Some(span) = reply.span.take() {
-                    self.traced.begin(waiter, span);
-                }
-                self.waiters.insert(waiter, Waiter { reply, grantee, pending, report });
-                self.inputs.push(Input::Client { waiter, credentials, request });
-            }
+            Inbound::Call(call) => self.on_call(call),
             Inbound::Abandon { waiter } => {
-                if let Some(Waiter { report, pending, .. }) = self.waiters.remove(&waiter) {
-                    report.on_abandoned(&self.node, &self.parts.metrics);
-                    self.traced.end(waiter, Some(Status::ContextCanceled));
-                    // The request may still take effect.
-                    self.record(pending, Some(Status::ContextCanceled));
-                    self.inputs.push(Input::Abandon { waiter });
-                } else if self.node.holds_response(waiter) {
-                    self.inputs.push(Input::Abandon { waiter });
+                if let Some(Waiter { observed, .. }) = self.calls.waiters.remove(&waiter) {
+                    self.observers.on_call_ended(now, &self.node, waiter, observed, None);
+                } else if !self.node.holds_response(waiter) {
+                    return;
                 }
+                self.turns.inputs.push(Input::Abandon { waiter });
             }
             Inbound::OpenStream { stream, origin, out } => {
-                self.streams.open(stream, origin, out);
+                self.calls.streams.open(stream, origin, out);
                 self.end_stream_if_blocked(stream, &Credentials::None);
             }
             Inbound::Stream { stream, op } => {
                 if let StreamOp::Open { credentials } = &op {
                     self.end_stream_if_blocked(stream, credentials);
                 }
-                self.streams.on_operation(stream, &op);
-                self.inputs.push(Input::Stream { stream, op });
+                self.calls.streams.on_operation(stream, &op);
+                self.turns.inputs.push(Input::Stream { stream, op });
             }
+
+            // The callers of these may no longer wait.
             Inbound::Clients { reply } => {
-                let unix_ms = self.parts.core_handle.identity().wall.unix_ms();
-                let report = self.clients.report(self.turn_at, unix_ms, &self.node, &self.streams);
-                // The caller may no longer wait.
-                reply.send(report).ok();
+                let unix_ms = self.core_handle.identity().wall.unix_ms();
+                reply.send(self.observers.clients.report(now, unix_ms, &self.node, &self.calls.streams)).ok();
             }
             Inbound::CheckRoot { credentials, reply } => {
-                // The caller may no longer wait.
                 reply.send(users::check_root(&self.node, &credentials)).ok();
             }
-            Inbound::Batch(batch) if batch.is_empty() => self.answer_state_questions(),
+            Inbound::Usage(request) => {
+                self.calls.memory.restraints.serve_operator(now, &self.node, &self.core_handle, *request);
+            }
+
             Inbound::Batch(batch) => batch.into_iter().for_each(|inbound| self.on_inbound(inbound)),
         }
     }
 
-    fn answer_state_questions(&mut self) {
-        for question in self.parts.core_handle.take_state_questions() {
-            match question {
-                StateQuestion::Read(_) if self.node.is_loading() => {}
-                StateQuestion::Read(read) => read(self.node.state()),
-                StateQuestion::TimeWanted => self.node.pass(FurtherInput::TimeWanted),
-            }
-        }
-    }
+    fn on_call(&mut self, mut call: Call) {
+        let now = self.turns.began_at;
+        let origin = call.origin;
+        let user = self.node.user_of(&call.credentials);
+        self.observers.clients.count(now, origin, &call.credentials, &call.request);
+        self.observers.clients.note_user(origin, user);
 
-    /// Writes a request that has ended to the journal, if it was slow or an action of an operator.
-    fn record(&mut self, mut pending: PendingRequest, error: Option<Status>) {
-        if self.parts.journal.must_record(self.turn_at, &pending) {
-            pending.identify(&self.node);
-            let wall = self.parts.core_handle.identity().wall;
-            self.parts.journal.record(self.turn_at, wall, pending, error);
+        let sender = Sender { origin, credentials: &call.credentials };
+        if let Err((status, reason)) =
+            self.calls.memory.restraints.check(now, &self.node, &sender, &call.request)
+        {
+            self.observers.metrics.memory.refused.inc_by((status == Status::TooManyRequests).into());
+            return self.calls.responses.push_refusal(call.reply, status, reason);
         }
+
+        let grantee =
+            matches!(call.request, Request::LeaseGrant(_)).then(|| Box::new((origin, user.to_owned())));
+        let mut observed = self.observers.on_call(now, &self.node, &mut call);
+        let address = if self.calls.records_addresses {
+            address_of(origin)
+        } else {
+            observed.pending.hide_address();
+            None
+        };
+
+        let Call { waiter, credentials, request, reply, .. } = call;
+        self.calls.waiters.insert(waiter, Waiter { reply, grantee, observed });
+        self.turns.inputs.push(Input::Client { waiter, credentials, address, request });
     }
 
     /// Without its queue, the service ends the stream.
     fn end_stream_if_blocked(&mut self, stream: StreamId, credentials: &Credentials) {
-        let sender = Sender { origin: self.streams.origin(stream).unwrap_or_default(), credentials };
-        if self.memory.restraints.block_of(self.turn_at, &self.node, &sender).is_some() {
-            self.streams.on_operation(stream, &StreamOp::Close);
+        let Calls { streams, memory, .. } = &mut self.calls;
+        let sender = Sender { origin: streams.origin(stream).unwrap_or_default(), credentials };
+        if memory.restraints.block_of(self.turns.began_at, &self.node, &sender).is_some() {
+            streams.on_operation(stream, &StreamOp::Close);
         }
     }
 
-    pub(super) fn reply(&mut self, waiter: WaiterId, result: Result<Response, Status>, notes: &ReplyNotes) {
+    pub(super) fn reply(
+        &mut self,
+        waiter: WaiterId,
+        result: Result<Response, Status>,
+        is_held: bool,
+        full_group: Option<Box<GroupUse>>,
+    ) {
         // If no caller waits, this is dropped here.
-        let held = notes.held.contains(&waiter).then(|| self.parts.core_handle.hold(waiter));
-        let Some(Waiter { reply, grantee, pending, report }) = self.waiters.remove(&waiter) else { return };
-        report.on_reply(&self.node, &self.parts.metrics, &result, self.share_of_request);
-        let error = result.as_ref().err().copied();
-        self.traced.end(waiter, error);
-        self.record(pending, error);
+        let held = is_held.then(|| self.core_handle.hold(waiter));
+        let Some(Waiter { reply, grantee, observed }) = self.calls.waiters.remove(&waiter) else { return };
+        self.observers.on_call_ended(self.turns.began_at, &self.node, waiter, observed, Some(&result));
 
         if let (Ok(Response::LeaseGrant { id, .. }), Some(grantee)) = (&result, grantee) {
             let (origin, user) = *grantee;
-            self.memory.restraints.on_grant(&self.node, *id, origin, user);
+            self.calls.memory.restraints.on_grant(&self.node, *id, origin, user);
         }
-        if let (Err(status), Some(reason)) = (&result, notes.over_quota.get(&waiter)) {
-            self.parts.metrics.memory.quotas.refused.inc();
-            return self.responses.push_refusal(reply, *status, reason.clone());
+        match (result, full_group) {
+            (Err(status), Some(group)) => {
+                self.calls.responses.push_refusal(reply, status, quotas::refusal(&group))
+            }
+            (result, _) => self.calls.responses.push_holding(reply, result, held),
         }
-        self.responses.push_holding(reply, result, held);
     }
 }
 
-/// The address for the author of a change. The most frequent reads are spared its cost.
-fn address_of_writer(origin: Origin, request: &Request) -> Option<ClientAddress> {
-    match (origin, request) {
-        (Origin::Member, _) | (_, Request::Range(_) | Request::LeaseKeepAlive { .. }) => None,
-        (Origin::Tcp(address), _) => {
+/// The address for the author of a change.
+fn address_of(origin: Origin) -> Option<ClientAddress> {
+    match origin {
+        Origin::Member => None,
+        Origin::Tcp(address) => {
             Some(ClientAddress::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port())))
         }
-        (Origin::Unix, _) => Some(ClientAddress::Unix),
+        Origin::Unix => Some(ClientAddress::Unix),
     }
 }

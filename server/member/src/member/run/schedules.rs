@@ -42,11 +42,16 @@ impl RunningMember {
         let stored = read(&config(), &host, &Limits::default(), None).expect("the directory is valid");
         let assembled =
             assemble(&config(), Limits::default(), host, stored).await.expect("the disk does not fail");
-        let Assembled { core_handle, events, core, writers, .. } = assembled;
+        let Assembled { core_handle, events, core, inbox, writers, guards, .. } = assembled;
         let Writers { log, spares, watermark, checkpoints } = writers;
         let spares = create_spares(spares.disk, spares.requests, spares.log);
         let workers = vec![spawn(log.run()), spawn(spares), spawn(watermark.run()), spawn(checkpoints.run())];
-        RunningMember { core_handle, events, core: spawn(core.run()), workers }
+        // The guards need timers, so they only keep their queues open.
+        let core = spawn(async move {
+            let _guards = guards;
+            core.run(inbox).await
+        });
+        RunningMember { core_handle, events, core, workers }
     }
 
     /// Returns the result of the core loop, after all workers have ended.
