@@ -55,7 +55,7 @@ mod tests {
     /// The member does not depend on the client, so it has a list of its own.
     #[test]
     fn server_recognizes_each_command_of_the_client() {
-        let commands = holdfast_ctl::cli::table::ROOT.commands.iter();
+        let commands = holdfast_ctl::command::table::ROOT.commands.iter();
         assert_eq!(commands.map(|command| command.name()).collect::<Vec<_>>(), config::CLIENT_COMMANDS);
     }
 }

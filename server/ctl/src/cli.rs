@@ -8,6 +8,4 @@ pub mod globals;
 pub mod parse;
 pub mod parsed_args;
 pub mod spec;
-pub mod table;
-pub(crate) mod unknown;
 pub mod usage;

@@ -35,6 +35,7 @@ pub mod revert;
 pub mod role;
 pub mod snapshot;
 pub mod split;
+pub mod table;
 pub mod top;
 pub mod txn;
 pub mod user;

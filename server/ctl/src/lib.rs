@@ -7,18 +7,19 @@
 
 pub mod archive;
 pub mod cli;
+mod cluster;
 pub mod command;
 pub mod console;
 mod diagnosis;
 pub mod exit;
 pub mod go;
 pub mod output;
-mod probe;
+mod read;
+mod screen;
 pub mod signals;
-mod stamps;
-mod survey;
 pub mod terminal;
 mod undo;
+mod unknown;
 
 /// The client of a cluster, from the crate `holdfast-client`.
 pub mod client {
@@ -31,7 +32,7 @@ use std::process::ExitCode;
 
 use cli::parsed_args::ParsedArgs;
 use cli::spec::Spec;
-use cli::{find, parse, unknown, usage};
+use cli::{find, parse, usage};
 use exit::{CommandResult, Exit};
 pub use holdfast_client::log;
 use output::{print, print_error_line};

@@ -13,7 +13,6 @@ mod live;
 mod maintenance;
 mod overview;
 mod past;
-pub mod screen;
 mod stamps;
 pub mod table;
 #[cfg(test)]

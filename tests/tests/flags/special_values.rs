@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use holdfast_ctl::cli::spec::{Kind, Spec};
-use holdfast_ctl::cli::table;
+use holdfast_ctl::command::table;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{built, clear_settings, ctl_command, run_ctl};
 use holdfast_tests::proxy_process::{ProxyProcess, free_address};

@@ -133,7 +133,7 @@ pub fn nearest_flag(path: &Path, name: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::table::ROOT;
+    use crate::command::table::ROOT;
 
     fn found(line: &str) -> (String, String, Option<String>) {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();

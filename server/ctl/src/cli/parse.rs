@@ -151,7 +151,7 @@ pub fn bytes(word: &OsStr) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::table;
+    use crate::command::table;
 
     fn refused(line: &str) -> String {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();

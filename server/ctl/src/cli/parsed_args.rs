@@ -228,7 +228,8 @@ impl FlagValue for Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{find, table};
+    use crate::cli::find;
+    use crate::command::table;
 
     #[test]
     fn command_timeout_begins_when_it_is_first_needed() {

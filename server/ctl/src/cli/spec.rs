@@ -197,7 +197,7 @@ pub struct Spec {
 }
 
 impl Spec {
-    pub(super) const EMPTY: Spec = Spec {
+    pub(crate) const EMPTY: Spec = Spec {
         usage: "",
         about: "",
         long: "",

@@ -113,7 +113,7 @@ fn tail(flag: &FlagSpec) -> String {
 mod tests {
     use super::*;
     use crate::cli::find::find;
-    use crate::cli::table::ROOT;
+    use crate::command::table::ROOT;
 
     fn help_of(line: &str) -> String {
         let words: Vec<_> = line.split_whitespace().map(std::ffi::OsString::from).collect();

@@ -12,7 +12,7 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::CommandResult;
 use crate::output::{BlamePage, print_error_line};
-use crate::stamps::{self, StampReader, words};
+use crate::read::stamps::{self, StampReader, words};
 
 /// The number of keys in the first page, when their sizes are not known yet, and the highest one. A server counts the
 /// rest of the range for each page, so large pages are cheaper.

@@ -6,12 +6,12 @@ use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
 use holdfast_api::proto::holdfast::v1::{DisconnectRequest, DisconnectResponse};
 use holdfast_client::Client;
 
-use super::cluster::Observer;
 use super::top::live::ask_members;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit, bad_connection};
+use crate::read::observer::Observer;
 
 const FOR: Flag<Duration> = Flag::duration("for", "10m0s", "how long the client is blocked, at most a week");
 

@@ -1,31 +1,16 @@
 //! `cluster`: shows the state of all members on one screen, and what needs attention. etcdctl has no such command, but
 //! any etcd supports it.
 
-pub mod etcd_move;
-pub(crate) mod findings;
-mod hashes;
-mod observer;
-pub mod overview;
-mod past;
-pub mod problem;
-mod settings;
-pub(crate) mod split;
-#[cfg(test)]
-mod tests;
-pub(crate) mod witness;
-
 use std::time::Duration;
 
 use holdfast_client::Client;
 
-pub(crate) use self::observer::ObserveError;
-pub use self::observer::Observer;
-use self::overview::Overview;
-use self::problem::Problem;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
+use crate::cluster::{findings, hashes};
 use crate::exit::{CommandResult, Exit, bad_connection};
+use crate::read::observer::Observer;
 
 const WATCH: Flag<u64> =
     Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2");
@@ -64,7 +49,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
         let mut newest_revision = 0;
         let examine = async || {
             let mut examination = observer.examine().await?;
-            check_revision(&mut examination.overview, &mut newest_revision);
+            findings::check_revision(&mut examination.overview, &mut newest_revision);
             Ok(examination)
         };
         return super::refresh::show_repeatedly(parsed, printer, interval, examine).await;
@@ -72,19 +57,4 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     let examination = observer.examine().await?;
     printer.print(&examination)?;
     if examination.overview.problems.is_empty() { Ok(()) } else { Err(Exit::silent(1)) }
-}
-
-/// Adds a problem if the cluster has lost revisions since an earlier refresh. A cluster that was emptied or restored
-/// may have the ids of the old one, so nothing else shows that. `newest`: the highest revision so far.
-fn check_revision(overview: &mut Overview, newest: &mut i64) {
-    // With another problem, the members that respond may lag.
-    if overview.revision < *newest && overview.problems.is_empty() {
-        let text = format!(
-            "The revision has fallen from {newest} to {}. The cluster was emptied, restored or replaced since this \
-             command started. Keep its earlier backups and data directories.",
-            overview.revision
-        );
-        overview.problems.push(Problem { kind: "lost_revisions", member_id: 0, text });
-    }
-    *newest = overview.revision.max(*newest);
 }

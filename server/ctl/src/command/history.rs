@@ -21,7 +21,7 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{History, Printer, StampedHistory, print_error_line};
-use crate::stamps::{self, StampReader};
+use crate::read::stamps::{self, StampReader};
 
 /// How often the server is asked whether all events have been sent.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);

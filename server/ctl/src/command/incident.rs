@@ -19,9 +19,9 @@ use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::output::screen::paragraph;
 use crate::output::{print_error_line, print_line};
-use crate::survey::{IncidentError, Survey};
+use crate::read::survey::{IncidentError, Survey};
+use crate::screen::paragraph;
 
 /// Longer files are refused. Seven members with full timelines take a fifth of this.
 const FILE_MIB_MAX: u64 = 256;

@@ -14,7 +14,7 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Journals, MemberJournal, print_error_line};
-use crate::survey::Survey;
+use crate::read::survey::Survey;
 
 const SINCE: Flag<String> = Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m");
 const TIMELINE: Flag<bool> =

@@ -19,13 +19,13 @@ use self::live::Live;
 use self::prefixes::{Prefixes, Row, Usage};
 use self::sample::Reader;
 pub use self::sample::{Changes, Sample};
-use super::cluster::Observer;
-use super::cluster::overview::{Overview, is_unstarted};
 use super::refresh;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
+use crate::cluster::overview::{Overview, is_unstarted};
 use crate::exit::{CommandResult, Exit, bad_connection};
+use crate::read::observer::Observer;
 
 const LIMIT: Flag<u64> = Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show");
 const WATCH: Flag<u64> =

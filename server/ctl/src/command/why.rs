@@ -18,14 +18,14 @@ pub(crate) use key::explain_key;
 use tokio::join;
 use tokio::time::Instant;
 
-use super::cluster::split::warning;
 use super::journal::parse_time;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
+use crate::cluster::split::warning;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_error_line;
-use crate::survey::{IncidentError, Survey, split_sides};
+use crate::read::survey::{IncidentError, Survey, split_sides};
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");

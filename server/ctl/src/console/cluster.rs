@@ -11,11 +11,11 @@ use tokio::time::{Instant, timeout};
 use super::failure::Failure;
 use super::{Answer, Console};
 use crate::cli::globals::Timeouts;
-use crate::command::cluster::etcd_move::EtcdMove;
-use crate::command::cluster::findings::Examination;
-use crate::command::cluster::overview::{MemberView, Overview};
-use crate::command::cluster::{ObserveError, Observer};
+use crate::cluster::etcd_move::EtcdMove;
+use crate::cluster::findings::Examination;
+use crate::cluster::overview::{MemberView, Overview};
 use crate::command::top;
+use crate::read::observer::{ObserveError, Observer};
 
 /// For this long, all tabs of the browser share one check of the members.
 const SHARED: Duration = Duration::from_millis(1900);

@@ -5,8 +5,8 @@ use holdfast_core::status::Status as Refusal;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::command::cluster::ObserveError;
 use crate::exit::Exit;
+use crate::read::observer::ObserveError;
 
 /// An error in the words of the command line, with advice.
 #[derive(Debug)]

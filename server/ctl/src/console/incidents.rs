@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::{Answer, Console};
 use crate::command::journal::parse_time;
 use crate::command::why::{explain_key, explain_lease, lease_id};
-use crate::survey::{IncidentError, Survey};
+use crate::read::survey::{IncidentError, Survey};
 
 /// Number of entries of the timelines, and of expired leases, that are listed.
 const ENTRIES_MAX: usize = 200;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, kubernetes, stamps};
-use crate::stamps::change_of;
+use crate::read::stamps::change_of;
 use crate::undo::lock_name;
 
 /// Number of entries on a page of a folder.

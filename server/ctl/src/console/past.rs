@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys, stamps};
 use crate::command::{diff, history, journal};
-use crate::stamps::{Stamps, change, change_of};
+use crate::read::stamps::{Stamps, change, change_of};
 
 /// Number of changes on a page of a history.
 const PAGE_CHANGES: usize = 30;

@@ -5,7 +5,7 @@ use holdfast_api::proto::holdfast::v1::{KeyRevision, Stamp};
 use serde_json::{Value, json};
 
 use super::Console;
-use crate::stamps::{StampReader, Stamps, words};
+use crate::read::stamps::{StampReader, Stamps, words};
 
 /// The stamps of changes in a range. There are none if the server has not returned them, as etcd never does.
 pub async fn read(console: &Console, range: &pb::RangeRequest, changes: Vec<KeyRevision>) -> Option<Stamps> {

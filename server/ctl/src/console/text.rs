@@ -6,7 +6,7 @@ use std::ops::Deref;
 use holdfast_api::go::quote::unquote_prefix;
 use serde::Deserialize;
 
-use crate::output::screen::plain;
+use crate::screen::plain;
 
 /// Length of the part of a value that a list shows.
 const EXCERPT_BYTES: usize = 160;

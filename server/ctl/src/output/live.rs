@@ -6,13 +6,13 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, DisconnectResponse, GroupUsage};
 use holdfast_incident::words::printable;
 
-use super::screen::{Columns, plain};
 use super::top::write_screen;
 use super::{Lines, Printable, Style, Unsupported};
 use crate::command::client::Disconnection;
 use crate::command::top::live::{Live, percent};
 use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
+use crate::screen::{Columns, plain};
 
 const GROUP_HEADER: &[&str] = &["GROUP", "SIZE", "HISTORY", "QUOTA", "USED"];
 const CONNECTION_HEADER: &[&str] =

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::screen::{Columns, list_item, paragraph, plain};
 use super::{Lines, Printable, Style, Unsupported};
-use crate::command::cluster::etcd_move::EtcdMove;
-use crate::command::cluster::findings::Examination;
-use crate::command::cluster::overview::{MemberView, Overview};
-use crate::command::cluster::problem::{Problem, quota_percent};
+use crate::cluster::etcd_move::EtcdMove;
+use crate::cluster::findings::Examination;
+use crate::cluster::overview::{MemberView, Overview};
+use crate::cluster::problem::{Problem, quota_percent};
 use crate::command::journal::time_text;
 use crate::go::humanize;
 use crate::go::json::{Object, list, string};
+use crate::screen::{Columns, list_item, paragraph, plain};
 
 const HEADER: &[&str] =
     &["MEMBER", "ID", "ROLE", "VERSION", "LAG", "SIZE", "QUOTA USED", "CERTIFICATE", "CLOCK"];

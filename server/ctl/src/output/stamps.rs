@@ -11,7 +11,7 @@ use super::watch::{event_json, kind_name};
 use super::{Format, History, Lines, Printable, Printer, Style, Unsupported, headed, header_fields, print};
 use crate::exit::CommandResult;
 use crate::go::json::{self, Object};
-use crate::stamps::{Stamps, words};
+use crate::read::stamps::{Stamps, words};
 
 /// A history with a stamp for each of its changes.
 pub(crate) struct StampedHistory<'a> {

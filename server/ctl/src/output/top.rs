@@ -1,6 +1,5 @@
 //! What takes most in a cluster: prefixes and clients.
 
-use super::screen::{Columns, list_item, plain};
 use super::{Lines, Printable, Style, Unsupported};
 use crate::command::journal::time_text;
 use crate::command::top::client_use::ClientUse;
@@ -8,6 +7,7 @@ use crate::command::top::prefixes::{Row, Usage};
 use crate::command::top::{Changes, Report, Top};
 use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
+use crate::screen::{Columns, list_item, plain};
 
 const PREFIX_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS"];
 const HISTORY_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS", "HISTORY"];

@@ -3,11 +3,11 @@
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Incident, words};
 
-use super::screen::{list_item, paragraph};
 use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported};
 use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
+use crate::screen::{list_item, paragraph};
 
 impl Printable for Answer {
     fn simple(&self, out: &mut Lines) {

@@ -4,7 +4,7 @@ fn main() -> std::process::ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     share_one_heap();
 
-    holdfast_ctl::main(&holdfast_ctl::cli::table::ROOT)
+    holdfast_ctl::main(&holdfast_ctl::command::table::ROOT)
 }
 
 /// By default, glibc spreads threads over up to eight heaps per processor, and each heap keeps what is freed in it. A

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_ctl::cli::spec::{Flag, Spec};
-use holdfast_ctl::cli::table::{HELP, OPTIONS};
 use holdfast_ctl::command::completion;
+use holdfast_ctl::command::table::{HELP, OPTIONS};
 use holdfast_ctl::output::print;
 
 use crate::{accept_loss, directory, hashkv, incident, snapshot, split, to_etcd};

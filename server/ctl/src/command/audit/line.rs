@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use crate::go::json::{self, Object};
 use crate::output::json_bytes::with_bytes;
-use crate::output::screen::plain;
-use crate::stamps::words;
+use crate::read::stamps::words;
+use crate::screen::plain;
 
 /// How each line begins.
 pub const START: &str = r#"{"position":"#;

@@ -15,7 +15,7 @@ use super::file::TrailFile;
 use crate::cli::globals::Timeouts;
 use crate::exit::{Exit, bad_connection};
 use crate::output::print_error_line;
-use crate::stamps;
+use crate::read::stamps;
 
 /// The pause after each endpoint has failed once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

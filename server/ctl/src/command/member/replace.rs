@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep};
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::command::cluster::Observer;
-use crate::command::cluster::overview::{MemberView, Overview, is_unstarted};
+use crate::cluster::overview::{MemberView, Overview, is_unstarted};
 use crate::command::member_arg::MemberArg;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print;
+use crate::read::observer::Observer;
 
 const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory of the member (required)");
 const WAIT: Flag<Duration> =

@@ -15,7 +15,7 @@ use crate::command::history;
 use crate::command::journal::time_text;
 use crate::go::json::Object;
 use crate::output::print_error_line;
-use crate::stamps::{self, StampReader, words};
+use crate::read::stamps::{self, StampReader, words};
 
 /// How many authors are named. The others are counted.
 const AUTHORS_MAX: usize = 10;

@@ -11,7 +11,7 @@ use super::Revert;
 use crate::exit::CommandResult;
 use crate::go::json::{self, Object};
 use crate::output::print_line;
-use crate::output::screen::plain;
+use crate::screen::plain;
 use crate::undo::{self, Action, Step, Write};
 
 /// The number of keys in the first response, when their sizes are not known yet, and the highest one.

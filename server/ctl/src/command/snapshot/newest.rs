@@ -8,11 +8,11 @@ use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
 use crate::cli::globals::Timeouts;
-use crate::command::cluster::Observer;
-use crate::command::cluster::split::Side;
+use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
-use crate::probe::Probe;
+use crate::read::observer::Observer;
+use crate::read::probe::Probe;
 
 /// Prints what each endpoint has, and returns the best one. `path`: the file that its snapshot will replace.
 ///

@@ -21,7 +21,7 @@ use super::unread;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::command::cluster::split::Side;
+use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, print_error_line};
 use crate::undo::commit::{bytes_max, commit, is_too_large};

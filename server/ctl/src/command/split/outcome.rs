@@ -6,8 +6,8 @@ use holdfast_incident::words::printable;
 use super::file::SavedChange;
 use crate::go::json::{Object, list, string};
 use crate::output::json_bytes::with_bytes;
-use crate::output::screen::list_item;
 use crate::output::{Lines, Printable, Style, Unsupported};
+use crate::screen::list_item;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {

@@ -14,7 +14,7 @@ use super::stopped::{self, Directory};
 use super::unread::{self, Unread};
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::command::cluster::split::Side;
+use crate::cluster::split::Side;
 use crate::exit::Exit;
 
 pub enum Found {

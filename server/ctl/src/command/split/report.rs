@@ -15,9 +15,9 @@ use super::unread::Unread;
 use crate::command::journal::time_text;
 use crate::go::json::{Object, list, string};
 use crate::output::json_bytes::with_bytes;
-use crate::output::screen::{list_item, paragraph};
 use crate::output::{Lines, Printable, Style, Unsupported};
-use crate::stamps::words;
+use crate::read::stamps::words;
+use crate::screen::{list_item, paragraph};
 
 const LETTERS: [&str; 2] = ["A", "B"];
 const SIDES: [&str; 2] = ["side A", "side B"];

@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep};
 use super::log::Change;
 use super::source::{Progress, Source, Store};
 use super::unread::with_login_advice;
-use crate::command::cluster::split::Side;
+use crate::cluster::split::Side;
 use crate::command::history::follow;
 use crate::exit::Exit;
-use crate::output::screen::plain;
-use crate::stamps::{self, StampReader};
-use crate::survey::timelines_of;
+use crate::read::stamps::{self, StampReader};
+use crate::read::survey::timelines_of;
+use crate::screen::plain;
 
 /// A page begins small, since the size of the values is unknown, and doubles up to these limits.
 const PAGE_KEYS_MIN: i64 = 16;

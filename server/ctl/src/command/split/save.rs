@@ -15,8 +15,8 @@ use super::pair::Pair;
 use super::source::Progress;
 use super::unread::Unread;
 use crate::exit::{CommandResult, Exit};
-use crate::output::screen::list_item;
 use crate::output::{print, print_line};
+use crate::screen::list_item;
 
 pub async fn write(pair: &Pair, going: usize, unread: &[Unread], path: &Path) -> CommandResult {
     let failed = |error: io::Error| Exit::error(format!("write {}: {}", path.display(), error_text(&error)));

@@ -11,7 +11,7 @@ use super::accounts::Accounts;
 use super::log::{Change, Log};
 use super::running::Running;
 use super::stopped::Directory;
-use crate::command::cluster::witness::is_same_address;
+use crate::cluster::witness::is_same_address;
 use crate::exit::Exit;
 use crate::output::print_error_line;
 

@@ -14,7 +14,7 @@ use holdfast_incident::Timeline;
 
 use super::log::Change;
 use super::source::{Source, Store};
-use crate::output::screen::plain;
+use crate::screen::plain;
 
 /// The data of a stopped member.
 pub struct Directory {

@@ -4,11 +4,11 @@ use holdfast_client::{CallError, Client};
 use holdfast_incident::words::printable;
 
 use crate::cli::globals::Timeouts;
-use crate::command::cluster::Observer;
-use crate::command::cluster::split::Side;
+use crate::cluster::split::Side;
 use crate::exit::{Code, Exit};
 use crate::go::json::Object;
-use crate::probe::{Probe, ProbeError};
+use crate::read::observer::Observer;
+use crate::read::probe::{Probe, ProbeError};
 
 const LOGIN_ADVICE: &str =
     "for a side without a leader, use a certificate of root, or its data directories with holdfastutl";

@@ -14,7 +14,7 @@ use holdfast_client::Client;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::command::cluster::overview::{MemberView, Overview, is_unstarted};
+use crate::cluster::overview::{MemberView, Overview, is_unstarted};
 
 /// Clients, blocks and reasons each have the name of their member.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use holdfast_incident::words::date_and_time;
 
 use crate::cli::globals::Timeouts;
 use crate::go::json::Object;
-use crate::stamps::{self, StampReader, words};
+use crate::read::stamps::{self, StampReader, words};
 
 /// The stamp of one change.
 pub struct Authorship {

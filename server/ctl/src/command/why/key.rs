@@ -16,7 +16,7 @@ use super::{Explanation, time_to_live, with_leader, within};
 use crate::cli::globals::Timeouts;
 use crate::command::history;
 use crate::output::History;
-use crate::survey::{IncidentError, Survey};
+use crate::read::survey::{IncidentError, Survey};
 
 pub(crate) async fn explain_key(
     client: &Client,

@@ -5,9 +5,9 @@
 
 use std::ffi::OsStr;
 
-use super::find::{self, Path};
-use super::spec::Spec;
-use super::table::ROOT;
+use crate::cli::find::{self, Path};
+use crate::cli::spec::Spec;
+use crate::command::table::ROOT;
 
 /// Commands that etcdctl has had, or that etcdutl has. Shape: the command, then the end of the name of the program that
 /// does its work, and the command there.

@@ -17,7 +17,7 @@ use super::past::{Counters, Past};
 use super::settings;
 use super::split::{self, Side};
 use super::witness::{Read, Witness};
-use crate::probe::{Probe, Software};
+use crate::read::probe::{Probe, Software};
 
 /// An endpoint, as `ADDRESS ID MEMBERS LEADER TERM REVISION`. Each id is a digit. With the leader 0, there is no read.
 /// The log has ten entries more than the revision.
@@ -302,7 +302,7 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
 fn watch_reports_a_cluster_that_has_lost_revisions() {
     for (newest, kind) in [(20, None), (21, Some("lost_revisions"))] {
         let (mut overview, _) = healthy();
-        super::check_revision(&mut overview, &mut { newest });
+        findings::check_revision(&mut overview, &mut { newest });
         assert_eq!(overview.problems.first().map(|problem| problem.kind), kind);
     }
 }

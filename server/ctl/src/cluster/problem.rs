@@ -10,8 +10,8 @@ use holdfast_core::status::Status as Refusal;
 
 use super::overview::{DAY_SECONDS, MemberView, Overview, Reading, Silence, alarm};
 use crate::go::humanize;
-use crate::output::screen::plain;
-use crate::probe::{ClockOffset, ProbeError};
+use crate::read::probe::{ClockOffset, ProbeError};
+use crate::screen::plain;
 
 /// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.
 const QUOTA_PERCENT_MAX: i64 = 80;

@@ -13,7 +13,7 @@ use super::overview::Overview;
 use super::problem::Problem;
 use super::witness::{Witness, has_password, is_same_address};
 use crate::exit::{Exit, bad_connection};
-use crate::output::screen::plain;
+use crate::screen::plain;
 
 /// Endpoints that share one log, as far as that can be seen.
 pub struct Side {

@@ -15,7 +15,7 @@ use super::overview::Overview;
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::{Witness, is_same_address};
-use crate::output::screen::plain;
+use crate::screen::plain;
 
 /// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.
 pub const BYTES_MAX: i64 = 100 << 20;

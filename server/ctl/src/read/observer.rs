@@ -10,16 +10,16 @@ use holdfast_client::{CallError, Client};
 use tokio::join;
 use tokio::time::Instant;
 
-use super::findings::{self, Examination, Findings};
-use super::hashes;
-use super::overview::Overview;
-use super::past::Past;
-use super::settings;
-use super::split::{self, Side};
-use super::witness::{Witness, has_password};
 use crate::cli::globals::Timeouts;
+use crate::cluster::findings::{self, Examination, Findings};
+use crate::cluster::hashes;
+use crate::cluster::overview::Overview;
+use crate::cluster::past::Past;
+use crate::cluster::settings;
+use crate::cluster::split::{self, Side};
+use crate::cluster::witness::{Witness, has_password};
 use crate::exit::Exit;
-use crate::probe::Probe;
+use crate::read::probe::Probe;
 
 /// Endpoints also disagree if the members or the leader change between their responses, but not this many times in a
 /// row.
@@ -41,7 +41,7 @@ pub struct Observer {
     /// That of the last check.
     cluster_id: Option<u64>,
     /// Larger data is not compared.
-    pub(super) hashed_bytes_max: i64,
+    pub hashed_bytes_max: i64,
     comparison: Option<Comparison>,
 }
 

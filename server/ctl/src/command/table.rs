@@ -1,12 +1,12 @@
 //! All commands, in the order in which suggestions list them.
 
-use super::globals;
-use super::spec::{Group, Spec};
-use crate::command::{
+use super::{
     alarm, audit, auth, blame, check, client, cluster, compaction, completion, console, defrag, del, diff,
     downgrade, elect, endpoint, get, history, incident, journal, lease, lock, make_mirror, member,
     move_leader, put, revert, role, snapshot, split, top, txn, user, version, watch, why,
 };
+use crate::cli::globals;
+use crate::cli::spec::{Group, Spec};
 
 pub static ROOT: Spec = Spec {
     usage: "etcdctl",
@@ -61,7 +61,7 @@ const COMMANDS: &[&Spec] = &[
 
 /// The command `options`, which every program has.
 pub static OPTIONS: Spec = Spec::leaf("options", "Lists the global flags", |parsed| {
-    Box::pin(async { crate::output::print(super::usage::options(parsed.path.root()).as_bytes()) })
+    Box::pin(async { crate::output::print(crate::cli::usage::options(parsed.path.root()).as_bytes()) })
 })
 .group(Group::Utility);
 
@@ -71,19 +71,19 @@ pub static HELP: Spec = Spec::leaf("help [command]", "Shows the help of a comman
 })
 .group(Group::Utility);
 
-fn help(parsed: &super::parsed_args::ParsedArgs) -> crate::exit::CommandResult {
+fn help(parsed: &crate::cli::parsed_args::ParsedArgs) -> crate::exit::CommandResult {
     let words: Vec<std::ffi::OsString> = parsed.os_arguments().into_iter().map(Into::into).collect();
-    let found = super::find::find(parsed.path.root(), &words);
+    let found = crate::cli::find::find(parsed.path.root(), &words);
     // For an unknown subcommand, cobra prints the help of its parent.
     match found.unknown.filter(|_| found.path.specs.len() == 1) {
         Some(_) => {
             let topics: Vec<String> = parsed.texts().iter().map(|word| format!("`{word}`")).collect();
-            let usage = super::usage::usage(&parsed.program, &found.path);
+            let usage = crate::cli::usage::usage(&parsed.program, &found.path);
             crate::output::print_error_line(
                 format!("Unknown help topic [{}]\n{usage}", topics.join(" ")).trim_end(),
             );
             Ok(())
         }
-        None => crate::output::print(super::usage::help(&parsed.program, &found.path).as_bytes()),
+        None => crate::output::print(crate::cli::usage::help(&parsed.program, &found.path).as_bytes()),
     }
 }

@@ -4,12 +4,12 @@ use holdfast_api::proto::holdfast::v1::{
     CertificateEnd, MemberFault, MemberReport, Vacancy, WaitVerdict, member_fault, wait_verdict,
 };
 
-use crate::command::cluster::etcd_move::EtcdMove;
-use crate::command::cluster::findings;
-use crate::command::cluster::overview::Overview;
-use crate::output::screen::WIDTH;
+use crate::cluster::etcd_move::EtcdMove;
+use crate::cluster::findings;
+use crate::cluster::overview::Overview;
 use crate::output::{Lines, Printable as _, Style};
-use crate::probe::{ClockOffset, Probe, ProbeError, Software};
+use crate::read::probe::{ClockOffset, Probe, ProbeError, Software};
+use crate::screen::WIDTH;
 
 const NOW_S: i64 = 1_800_000_000;
 const DAY_S: i64 = 86_400;

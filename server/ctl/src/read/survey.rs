@@ -18,11 +18,11 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
-use crate::command::cluster::Observer;
-use crate::command::cluster::split::{self, Side};
+use crate::cluster::split::{self, Side};
 use crate::exit::Exit;
 use crate::output::print_error_line;
-use crate::probe::ProbeError;
+use crate::read::observer::Observer;
+use crate::read::probe::ProbeError;
 
 const TIMELINE: &str = "/holdfast.v1.Journal/Timeline";
 

@@ -6,8 +6,8 @@ use std::fmt;
 use holdfast_api::proto::etcdserverpb as pb;
 
 use super::problem::{Problem, problems};
-use crate::output::screen::plain;
-use crate::probe::{ClockOffset, Probe, ProbeError, Software};
+use crate::read::probe::{ClockOffset, Probe, ProbeError, Software};
+use crate::screen::plain;
 
 pub(super) const DAY_SECONDS: i64 = 24 * 60 * 60;
 

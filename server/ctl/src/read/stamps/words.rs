@@ -11,7 +11,7 @@ use holdfast_incident::words::lease;
 
 use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
-use crate::output::screen::plain;
+use crate::screen::plain;
 
 pub const NEEDS_ROOT: &str = "Only a user with the role root can see authors.";
 

@@ -14,8 +14,8 @@ use super::overview::{MemberView, Overview};
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::{READ_FAST, Witness, is_same_address};
-use crate::output::screen::plain;
-use crate::probe::{Probe, ProbeError};
+use crate::read::probe::{Probe, ProbeError};
+use crate::screen::plain;
 
 /// The limit for a linearizable read if the heartbeat interval is unknown. etcd counts a longer one as slow.
 /// Source: etcd 3.7.4 server/etcdserver/read/read.go (readIndexRetryTime).
@@ -217,4 +217,19 @@ pub fn overview(at_unix_ms: i64, shown: &Side, others: &[Side], silent: &[Probe]
     let list =
         pb::MemberListResponse { header: Some(shown.first().header), members: shown.members().to_vec() };
     Overview::new(at_unix_ms, &list, &probes)
+}
+
+/// Adds a problem if the cluster has lost revisions since an earlier refresh. A cluster that was emptied or restored
+/// may have the ids of the old one, so nothing else shows that. `newest`: the highest revision so far.
+pub fn check_revision(overview: &mut Overview, newest: &mut i64) {
+    // With another problem, the members that respond may lag.
+    if overview.revision < *newest && overview.problems.is_empty() {
+        let text = format!(
+            "The revision has fallen from {newest} to {}. The cluster was emptied, restored or replaced since this \
+             command started. Keep its earlier backups and data directories.",
+            overview.revision
+        );
+        overview.problems.push(Problem { kind: "lost_revisions", member_id: 0, text });
+    }
+    *newest = overview.revision.max(*newest);
 }

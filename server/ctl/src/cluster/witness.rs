@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
 use crate::diagnosis::lacks_leader;
-use crate::probe::{Probe, ProbeError, probe};
+use crate::read::probe::{Probe, ProbeError, probe};
 
 /// A linearizable read that is faster than this is not repeated, and never reported.
 pub const READ_FAST: Duration = Duration::from_millis(300);
