@@ -30,8 +30,8 @@ use holdfast_client::{CallError, Client, Config};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::cli::globals::Timeouts;
 use crate::exit::{Exit, bad_connection};
+use crate::read::Timeouts;
 
 /// Number of requests that one question has in flight.
 const REQUESTS_AT_ONCE: usize = 8;

@@ -18,6 +18,7 @@ mod read;
 mod screen;
 pub mod signals;
 pub mod terminal;
+mod time;
 mod undo;
 mod unknown;
 

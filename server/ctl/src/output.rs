@@ -33,7 +33,7 @@ pub use self::endpoint::{Health, Located};
 pub use self::journal::{Journals, MemberJournal};
 pub use self::lease::{Renewed, Revoked};
 pub use self::maintenance::{Downgraded, LeaderMoved};
-pub use self::past::{Changed, Difference, History};
+pub use self::past::{Changed, Difference};
 pub(crate) use self::stamps::{BlamePage, StampedHistory};
 use self::table::Table;
 pub use self::watch::kind_name as event_kind;

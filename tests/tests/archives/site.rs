@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use holdfast_ctl::command::journal::time_text;
 use holdfast_net::clock::WallClock;
+use holdfast_net::clock::time_text;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Server, Signal, built, send_signal};
 use holdfast_tests::wait::{CTL_TIMEOUTS, block_until};

@@ -2,6 +2,7 @@
 
 use chrono::Utc;
 use holdfast_api::accounts;
+use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::Accounts;
 use holdfast_archive::catalog::{Catalog, Generation};
 use holdfast_archive::link::Moment;
@@ -13,9 +14,9 @@ use prost::Message as _;
 use super::Archive;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::Flag;
-use crate::command::journal::{parse_time, time_text};
 use crate::exit::Exit;
 use crate::output::print_error_line;
+use crate::time::parse_time;
 
 pub const AT: Flag<String> = Flag::text("at", "", "time to return to, in RFC 3339 or relative as in -10m");
 pub const REVISION: Flag<i64> = Flag::int("rev", "0", "revision to return to");

@@ -11,6 +11,7 @@ use super::find;
 use super::parsed_args::ParsedArgs;
 use super::spec::{Flag, FlagSpec};
 use crate::exit::{Code, Exit};
+use crate::read::Timeouts;
 use crate::{log, terminal};
 
 pub const AUTH_JWT_TOKEN: Flag<String> =
@@ -96,22 +97,10 @@ pub fn variable(prefix: &str, name: &str) -> String {
     format!("{prefix}{}", name.to_uppercase().replace('-', "_"))
 }
 
-/// How long a command that asks each member waits.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Timeouts {
-    /// For the first response of a member.
-    pub dial: Duration,
-    /// For the response to a request.
-    pub call: Duration,
-}
-
-impl Timeouts {
-    pub fn of(parsed: &ParsedArgs) -> Timeouts {
-        let call = parsed.get(COMMAND_TIMEOUT);
-        let dial = Some(parsed.get(DIAL_TIMEOUT)).filter(|dial| !dial.is_zero()).unwrap_or(call);
-        Timeouts { dial, call }
-    }
+pub(crate) fn timeouts(parsed: &ParsedArgs) -> Timeouts {
+    let call = parsed.get(COMMAND_TIMEOUT);
+    let dial = Some(parsed.get(DIAL_TIMEOUT)).filter(|dial| !dial.is_zero()).unwrap_or(call);
+    Timeouts { dial, call }
 }
 
 /// Reads all global flags. Since only the first error is reported, the checks have etcdctl's order.

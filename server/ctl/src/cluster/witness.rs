@@ -11,8 +11,8 @@ use prost::Message;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
-use crate::cli::globals::Timeouts;
 use crate::diagnosis::lacks_leader;
+use crate::read::Timeouts;
 use crate::read::probe::{Probe, ProbeError, probe};
 
 /// A linearizable read that is faster than this is not repeated, and never reported.

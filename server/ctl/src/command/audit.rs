@@ -11,7 +11,7 @@ use holdfast_api::proto::holdfast::v1::TrailEntry;
 
 use self::file::TrailFile;
 use self::source::Source;
-use crate::cli::globals::{self, Timeouts};
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
@@ -69,7 +69,7 @@ async fn audit(parsed: &ParsedArgs) -> CommandResult {
         );
     }
 
-    let source = Source::new(config, Timeouts::of(parsed), parsed.get(ONCE));
+    let source = Source::new(config, globals::timeouts(parsed), parsed.get(ONCE));
 
     // Lines are written without a suspension, so a signal never ends the command in the middle of one.
     tokio::select! {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_api::proto::holdfast::v1::DisconnectRequest;
 use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
-use holdfast_api::proto::holdfast::v1::{DisconnectRequest, DisconnectResponse};
 use holdfast_client::Client;
 
-use super::top::live::ask_members;
-use crate::cli::globals::{self, Timeouts};
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::read::observer::Observer;
+use crate::read::top::live::{Disconnection, ask_members};
 
 const FOR: Flag<Duration> = Flag::duration("for", "10m0s", "how long the client is blocked, at most a week");
 
@@ -46,12 +46,6 @@ static UNBLOCK: Spec = Spec::leaf("unblock <client>", "Ends the block of a clien
     Box::pin(send(parsed, DisconnectRequest { unblock: true, ..DisconnectRequest::default() }))
 });
 
-/// A request, with the name and the answer of each member.
-pub(crate) struct Disconnection {
-    pub request: DisconnectRequest,
-    pub members: Vec<(String, Result<DisconnectResponse, String>)>,
-}
-
 async fn block(parsed: &ParsedArgs) -> CommandResult {
     match parsed.get(FOR).as_secs() {
         0 => Err(Exit::arguments("--for must be at least a second")),
@@ -67,7 +61,7 @@ async fn send(parsed: &ParsedArgs, request: DisconnectRequest) -> CommandResult 
         _ => return Err(Exit::arguments("the command needs one client: an address, or user:NAME")),
     };
     let printer = parsed.printer()?;
-    let timeouts = Timeouts::of(parsed);
+    let timeouts = globals::timeouts(parsed);
     let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
     let overview = Observer::new(client.clone(), timeouts).locate().await?;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_client::Client;
 
-use crate::cli::globals::{self, Timeouts};
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::cluster::{findings, hashes};
@@ -42,7 +42,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     let client = Client::connect_to_any(config).await.map_err(bad_connection)?;
-    let mut observer = Observer::new(client, Timeouts::of(parsed));
+    let mut observer = Observer::new(client, globals::timeouts(parsed));
     observer.hashed_bytes_max = hashes::BYTES_MAX;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {

@@ -2,7 +2,7 @@
 
 use holdfast_client::Client;
 
-use crate::cli::globals::{self, Timeouts};
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::console::Console;
@@ -33,7 +33,7 @@ async fn console(parsed: &ParsedArgs) -> CommandResult {
         u16::try_from(parsed.get(PORT)).map_err(|_| Exit::arguments("--port: the highest port is 65535"))?;
     let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
     let mut signals = Signals::new().map_err(Exit::error)?;
-    let url = Console::new(client, Timeouts::of(parsed), parsed.get(WRITE)).serve(port).await?;
+    let url = Console::new(client, globals::timeouts(parsed), parsed.get(WRITE)).serve(port).await?;
     print_error_line("Open this address in a browser, and keep it secret. Ctrl-C ends the console.");
     print_line(&url)?;
     signals.recv().await;

@@ -1,23 +1,14 @@
 //! `diff`: shows the differences between two revisions. etcdctl has no such command, but any etcd supports it.
-//!
-//! The keys are listed without their values at both revisions, in pages. Values are read only for keys that differ.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use holdfast_api::go::number::parse_int;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::keys::{prefix_range, successor};
-use holdfast_client::{CallError, Client};
-use holdfast_core::base::KeyValue;
+use holdfast_client::keys::prefix_range;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Changed, Difference};
-
-/// Number of keys in one response.
-const PAGE_KEYS: i64 = 1000;
+use crate::read::diff::{at, compare_page};
 
 const PREFIX: Flag<bool> = Flag::bool("prefix", "compare all keys that start with <key>");
 
@@ -70,42 +61,4 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
             None => return printer.print(&Difference { header: page.header, changes }),
         }
     }
-}
-
-/// The keys at the start of a range that differ between two revisions.
-pub(crate) struct Page {
-    pub header: Option<pb::ResponseHeader>,
-    /// With their `mod_revision` at both revisions, which is 0 where the key does not exist.
-    pub keys: BTreeMap<Bytes, [i64; 2]>,
-    /// Where the rest of the range starts, if there is a rest.
-    pub next: Option<Bytes>,
-}
-
-pub(crate) async fn compare_page(
-    client: &Client,
-    range: &pb::RangeRequest,
-    revisions: [i64; 2],
-) -> Result<Page, CallError> {
-    let list = |revision| {
-        client.range(pb::RangeRequest { revision, limit: PAGE_KEYS, keys_only: true, ..range.clone() })
-    };
-    let lists = [list(revisions[0]).await?, list(revisions[1]).await?];
-    // Both lists are complete up to this key.
-    let last =
-        lists.iter().filter(|list| list.more).filter_map(|list| list.kvs.last()).map(|kv| &kv.key).min();
-    let mut keys: BTreeMap<Bytes, [i64; 2]> = BTreeMap::new();
-    for (side, list) in lists.iter().enumerate() {
-        for kv in list.kvs.iter().take_while(|kv| last.is_none_or(|last| kv.key <= *last)) {
-            keys.entry(Bytes::copy_from_slice(&kv.key)).or_default()[side] = kv.mod_revision;
-        }
-    }
-    keys.retain(|_, [before, after]| before != after);
-    Ok(Page { header: lists[1].header, keys, next: last.map(|last| successor(last).into()) })
-}
-
-/// A key as it was at a revision.
-pub(crate) async fn at(client: &Client, key: &Bytes, revision: i64) -> Result<Option<KeyValue>, CallError> {
-    let response =
-        client.range(pb::RangeRequest { key: key.clone(), revision, ..Default::default() }).await?;
-    Ok(response.kvs.first().map(|kv| (**kv).clone()))
 }

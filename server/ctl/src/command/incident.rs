@@ -13,15 +13,15 @@ use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, file, page, scenario};
 
-use super::journal::parse_time;
-use super::why::lease_id;
-use crate::cli::globals::Timeouts;
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print_error_line, print_line};
 use crate::read::survey::{IncidentError, Survey};
+use crate::read::why::lease_id;
 use crate::screen::paragraph;
+use crate::time::parse_time;
 
 /// Longer files are refused. Seven members with full timelines take a fifth of this.
 const FILE_MIB_MAX: u64 = 256;
@@ -152,8 +152,10 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     let path = path_of(parsed)?;
     let selection = Selection::of(parsed)?;
     let (client, _) = parsed.connect_bounded().await?;
-    selection
-        .save(Survey::new(&client, Timeouts::of(parsed)).await?.incident(&selection.request()).await?, path)
+    selection.save(
+        Survey::new(&client, globals::timeouts(parsed)).await?.incident(&selection.request()).await?,
+        path,
+    )
 }
 
 fn write(path: &Path, text: &str) -> CommandResult {

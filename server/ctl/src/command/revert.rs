@@ -14,7 +14,6 @@ use holdfast_core::status::Status as Refusal;
 use tokio::time::Instant;
 
 use self::plan::{Plan, counted, print_keys, read_pages};
-use super::journal;
 use crate::archive::moment::{AT, Choice, GENERATION, REVISION};
 use crate::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS};
 use crate::cli::globals;
@@ -23,6 +22,7 @@ use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
 use crate::go::json;
 use crate::output::{print_error_line, print_line};
+use crate::read::moment;
 use crate::terminal;
 use crate::undo::commit::{bytes_max, commit, is_too_large};
 use crate::undo::{CHANGED, TOO_LARGE};
@@ -152,12 +152,10 @@ impl Revert<'_> {
             |why| Exit::error(format!("{why}; a continuous backup may have that moment (--from ARCHIVE)"));
         let revision = match goal {
             Goal::Revision(revision) => revision,
-            _ => match self.client().revision_at(journal::revision_request(&self.parsed.get(AT))?).await {
+            _ => match self.client().revision_at(moment::revision_request(&self.parsed.get(AT))?).await {
                 Ok(response) => response.revision,
                 Err(error) => {
-                    return Err(journal::explanation(&error)
-                        .map(str::to_owned)
-                        .map_or(error.into(), advised));
+                    return Err(moment::explanation(&error).map(str::to_owned).map_or(error.into(), advised));
                 }
             },
         };

@@ -1,31 +1,22 @@
 //! `why`: explains a lost leader, an ended lease or a missing key from the timelines of all members. Only Holdfast
 //! supports it.
 
-mod author;
-mod key;
-mod lock;
-
-use std::time::Duration;
-
 use chrono::Utc;
-use holdfast_api::go::number::parse_int;
-use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
-use holdfast_client::{CallError, Client};
+use holdfast_client::Client;
 use holdfast_incident::why::{self, Answer};
-use holdfast_incident::{Incident, words};
-pub(crate) use key::explain_key;
 use tokio::join;
-use tokio::time::Instant;
 
-use super::journal::parse_time;
-use crate::cli::globals::Timeouts;
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::cluster::split::warning;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_error_line;
+use crate::read::Timeouts;
 use crate::read::survey::{IncidentError, Survey, split_sides};
+use crate::read::why::{explain_key, explain_lease, lease_id, within};
+use crate::time::parse_time;
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");
@@ -78,7 +69,7 @@ async fn print_answer(
     explain: impl AsyncFn(&Client, Timeouts) -> Result<Answer, IncidentError>,
 ) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
-    let timeouts = Timeouts::of(parsed);
+    let timeouts = globals::timeouts(parsed);
     let (sides, answer) = join!(split_sides(&client, timeouts), explain(&client, timeouts));
     let Some(mut sides) = sides else { return printer.print(&answer?) };
 
@@ -93,74 +84,10 @@ async fn print_answer(
     printer.print(&explain(&client, timeouts).await?)
 }
 
-/// Parses the id of a lease, which is hexadecimal.
-pub fn lease_id(text: &str) -> Result<i64, Exit> {
-    parse_int(text, 16)
-        .map_err(|why| Exit::arguments(format!("bad lease ID arg ({why}), expecting ID in Hex")))
-}
-
 async fn lease(parsed: &ParsedArgs) -> CommandResult {
     let [id] = &parsed.texts()[..] else { return Err(Exit::arguments("why lease command needs 1 argument")) };
     let id = lease_id(id)?;
     print_answer(parsed, async |client, timeouts| Ok(explain_lease(client, timeouts, id).await?.0)).await
-}
-
-/// An answer, and the timelines if it has needed them.
-pub(crate) type Explanation = (Answer, Option<Incident>);
-
-pub(crate) async fn explain_lease(
-    client: &Client,
-    timeouts: Timeouts,
-    id: i64,
-) -> Result<Explanation, IncidentError> {
-    let survey = Survey::new(client, timeouts).await?;
-    let incident = survey
-        .incident_of_cluster(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() })
-        .await?;
-    let mut answer = why::lease(&incident, id);
-    let name = words::lease(id);
-    match (time_to_live(client, timeouts, id).await, answer.happened_at_ms()) {
-        (Ok(Some(ttl_s @ 0..)), None) => {
-            return Ok((Answer::plain(format!("Lease {name} has not ended; {ttl_s} s remain.")), None));
-        }
-        (Ok(Some(_)), None) => {
-            let sentence =
-                format!("Lease {name} has run out, and the leader is about to revoke it. Ask again then.");
-            return Ok((Answer::plain(sentence), None));
-        }
-        (Ok(Some(_)), Some(_)) => {
-            answer.sentences.push("A lease with this ID has been granted again, and exists.".to_owned())
-        }
-        (Err(_), None) => {
-            answer.sentences = vec![format!(
-                "It is unknown what became of lease {name}. The timelines do not have its end, and no leader has \
-                 answered whether it still exists."
-            )];
-        }
-        (Ok(None), _) | (Err(_), Some(_)) => {}
-    }
-    Ok((answer, Some(incident)))
-}
-
-/// The remaining seconds of a lease; `None` if it does not exist. Errors: no leader has answered.
-async fn time_to_live(client: &Client, timeouts: Timeouts, id: i64) -> Result<Option<i64>, CallError> {
-    let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-    let response = with_leader(client, timeouts).await?.lease_time_to_live(request).await?;
-    Ok((response.granted_ttl > 0).then_some(response.ttl))
-}
-
-/// A client for one request that needs a leader. Errors: the member knows none, so the request would only wait.
-async fn with_leader(client: &Client, timeouts: Timeouts) -> Result<Client, CallError> {
-    let client = within(client, timeouts.dial);
-    match client.status(pb::StatusRequest {}).await {
-        Ok(status) if status.leader == 0 => Err(CallError::Own("no leader".to_owned())),
-        _ => Ok(client),
-    }
-}
-
-/// A client with a timeout of its own, so that a member that does not respond cannot use up the time of later requests.
-fn within(client: &Client, timeout: Duration) -> Client {
-    client.clone().until(Instant::now() + timeout)
 }
 
 async fn key(parsed: &ParsedArgs) -> CommandResult {

@@ -10,12 +10,12 @@ use tokio::time::{Instant, timeout};
 
 use super::failure::Failure;
 use super::{Answer, Console};
-use crate::cli::globals::Timeouts;
 use crate::cluster::etcd_move::EtcdMove;
 use crate::cluster::findings::Examination;
 use crate::cluster::overview::{MemberView, Overview};
-use crate::command::top;
+use crate::read::Timeouts;
 use crate::read::observer::{ObserveError, Observer};
+use crate::read::top;
 
 /// For this long, all tabs of the browser share one check of the members.
 const SHARED: Duration = Duration::from_millis(1900);

@@ -12,9 +12,9 @@ use tonic::Code;
 
 use super::failure::Failure;
 use super::{Answer, Console};
-use crate::command::journal::parse_time;
-use crate::command::why::{explain_key, explain_lease, lease_id};
 use crate::read::survey::{IncidentError, Survey};
+use crate::read::why::{explain_key, explain_lease, lease_id};
+use crate::time::parse_time;
 
 /// Number of entries of the timelines, and of expired leases, that are listed.
 const ENTRIES_MAX: usize = 200;

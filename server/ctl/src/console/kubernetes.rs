@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
+use holdfast_api::clock::time_text;
+
 use super::text::excerpt;
-use crate::command::journal::time_text;
 
 /// Limit for the rows about an object.
 const ROWS_MAX: usize = 200;

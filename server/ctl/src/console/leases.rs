@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::text::{escaped, excerpt};
 use super::{Answer, Console, REQUESTS_AT_ONCE, past};
-use crate::command::why::lease_id;
+use crate::read::why::lease_id;
 use crate::undo::lock_name;
 
 /// Number of leases on a page.

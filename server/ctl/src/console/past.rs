@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys, stamps};
-use crate::command::{diff, history, journal};
 use crate::read::stamps::{Stamps, change, change_of};
+use crate::read::{diff, history, moment};
 
 /// Number of changes on a page of a history.
 const PAGE_CHANGES: usize = 30;
@@ -90,9 +90,9 @@ pub async fn revisions(console: &Console, prefix: &[u8], from: &str, to: &str) -
         Ok(revision @ 1..) => Ok(revision),
         Ok(_) => Err(Failure::new("the first revision is 1")),
         Err(_) if moment.is_empty() || moment == "now" => Ok(console.revision(prefix).await?),
-        Err(_) => match console.client().revision_at(journal::revision_request(moment)?).await {
+        Err(_) => match console.client().revision_at(moment::revision_request(moment)?).await {
             Ok(response) => Ok(response.revision),
-            Err(error) => Err(journal::explanation(&error).map(Failure::new).unwrap_or_else(|| error.into())),
+            Err(error) => Err(moment::explanation(&error).map(Failure::new).unwrap_or_else(|| error.into())),
         },
     };
     Ok(json!({ "from": revision(from.trim()).await?, "to": revision(to.trim()).await? }))

@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::past::{self, Span};
 use super::text::escaped;
 use super::{Answer, Console, REQUESTS_AT_ONCE};
-use crate::command::diff;
+use crate::read::diff;
 use crate::undo::commit::{bytes_max, commit, is_too_large};
 use crate::undo::{CHANGED, LEASE_ENDED, Step, TOO_LARGE, Write};
 

@@ -1,10 +1,10 @@
 //! The journals of members: slow requests and administrative changes, with their senders.
 
+use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::{Event, EventKind, EventsResponse, Gap};
 
 use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
-use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
 
 const COLUMNS: &[&str] = &["member", "time", "request", "took", "result", "sender", "address"];

@@ -8,10 +8,9 @@ use holdfast_incident::words::printable;
 
 use super::top::write_screen;
 use super::{Lines, Printable, Style, Unsupported};
-use crate::command::client::Disconnection;
-use crate::command::top::live::{Live, percent};
 use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
+use crate::read::top::live::{Disconnection, Live, percent};
 use crate::screen::{Columns, plain};
 
 const GROUP_HEADER: &[&str] = &["GROUP", "SIZE", "HISTORY", "QUOTA", "USED"];

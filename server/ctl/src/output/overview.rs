@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::clock::time_text;
+
 use super::{Lines, Printable, Style, Unsupported};
 use crate::cluster::etcd_move::EtcdMove;
 use crate::cluster::findings::Examination;
 use crate::cluster::overview::{MemberView, Overview};
 use crate::cluster::problem::{Problem, quota_percent};
-use crate::command::journal::time_text;
 use crate::go::humanize;
 use crate::go::json::{Object, list, string};
 use crate::screen::{Columns, list_item, paragraph, plain};

@@ -10,15 +10,7 @@ use super::table::Table;
 use super::watch::{event_json, kind_name};
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
 use crate::go::json::Object;
-
-/// Changes of keys, oldest first.
-#[derive(Clone, Debug)]
-pub struct History {
-    pub header: Option<pb::ResponseHeader>,
-    /// The revision at which the history was compacted; 0 if it is complete.
-    pub compact_revision: i64,
-    pub events: Vec<Event>,
-}
+use crate::read::history::History;
 
 impl Printable for History {
     fn simple(&self, out: &mut Lines) {

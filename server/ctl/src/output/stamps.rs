@@ -8,9 +8,10 @@ use super::kv::kv_fields;
 use super::past::{change_line, change_row};
 use super::table::Table;
 use super::watch::{event_json, kind_name};
-use super::{Format, History, Lines, Printable, Printer, Style, Unsupported, headed, header_fields, print};
+use super::{Format, Lines, Printable, Printer, Style, Unsupported, headed, header_fields, print};
 use crate::exit::CommandResult;
 use crate::go::json::{self, Object};
+use crate::read::history::History;
 use crate::read::stamps::{Stamps, words};
 
 /// A history with a stamp for each of its changes.

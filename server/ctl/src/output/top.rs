@@ -1,12 +1,13 @@
 //! What takes most in a cluster: prefixes and clients.
 
+use holdfast_api::clock::time_text;
+
 use super::{Lines, Printable, Style, Unsupported};
-use crate::command::journal::time_text;
-use crate::command::top::client_use::ClientUse;
-use crate::command::top::prefixes::{Row, Usage};
-use crate::command::top::{Changes, Report, Top};
 use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
+use crate::read::top::client_use::ClientUse;
+use crate::read::top::prefixes::{Row, Usage};
+use crate::read::top::{Changes, Report, Top};
 use crate::screen::{Columns, list_item, plain};
 
 const PREFIX_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS"];
@@ -213,7 +214,7 @@ impl Top {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::top::{Leases, Sample};
+    use crate::read::top::{Leases, Sample};
 
     fn top() -> Top {
         let usage = |keys, bytes| Usage { keys, bytes, writes: 70, leased: 3, watchers: 2 };

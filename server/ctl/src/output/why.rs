@@ -1,11 +1,11 @@
 //! The answers of `why`, and the timelines from which they come.
 
+use holdfast_api::clock::time_text;
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Incident, words};
 
 use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported};
-use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
 use crate::screen::{list_item, paragraph};
 

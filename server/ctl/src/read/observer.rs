@@ -10,7 +10,6 @@ use holdfast_client::{CallError, Client};
 use tokio::join;
 use tokio::time::Instant;
 
-use crate::cli::globals::Timeouts;
 use crate::cluster::findings::{self, Examination, Findings};
 use crate::cluster::hashes;
 use crate::cluster::overview::Overview;
@@ -19,6 +18,7 @@ use crate::cluster::settings;
 use crate::cluster::split::{self, Side};
 use crate::cluster::witness::{Witness, has_password};
 use crate::exit::Exit;
+use crate::read::Timeouts;
 use crate::read::probe::Probe;
 
 /// Endpoints also disagree if the members or the leader change between their responses, but not this many times in a

@@ -17,10 +17,10 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::cli::globals::Timeouts;
 use crate::cluster::split::{self, Side};
 use crate::exit::Exit;
 use crate::output::print_error_line;
+use crate::read::Timeouts;
 use crate::read::observer::Observer;
 use crate::read::probe::ProbeError;
 

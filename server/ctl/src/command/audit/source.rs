@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use super::file::TrailFile;
-use crate::cli::globals::Timeouts;
 use crate::exit::{Exit, bad_connection};
 use crate::output::print_error_line;
+use crate::read::Timeouts;
 use crate::read::stamps;
 
 /// The pause after each endpoint has failed once.

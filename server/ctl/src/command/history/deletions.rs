@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::{Entry, Event, words};
-
-use crate::command::journal::time_text;
 
 /// The number of deletions that one request can ask about.
 const DELETIONS_MAX: usize = 1000;

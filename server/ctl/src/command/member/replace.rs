@@ -15,13 +15,14 @@ use holdfast_core::status::Status as Refusal;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::globals::Timeouts;
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
 use crate::cluster::overview::{MemberView, Overview, is_unstarted};
 use crate::command::member_arg::MemberArg;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print;
+use crate::read::Timeouts;
 use crate::read::observer::Observer;
 
 const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory of the member (required)");
@@ -103,7 +104,7 @@ async fn replace(parsed: &ParsedArgs) -> CommandResult {
     }
 
     let (client, _) = parsed.connect().await?;
-    let timeouts = Timeouts::of(parsed);
+    let timeouts = globals::timeouts(parsed);
     let steps = Steps { client, timeouts, dir };
     let overview = steps.find_leader().await?;
 

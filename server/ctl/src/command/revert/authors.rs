@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::{Author, KeyRevision, Stamp};
 use holdfast_client::CallError;
 use holdfast_incident::words::printable;
@@ -11,10 +12,9 @@ use holdfast_incident::words::printable;
 use super::Revert;
 use super::plan::Plan;
 use crate::cli::globals::COMMAND_TIMEOUT;
-use crate::command::history;
-use crate::command::journal::time_text;
 use crate::go::json::Object;
 use crate::output::print_error_line;
+use crate::read::history;
 use crate::read::stamps::{self, StampReader, words};
 
 /// How many authors are named. The others are counted.

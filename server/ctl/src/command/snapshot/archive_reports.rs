@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_api::clock::time_text;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::link::Head;
 use holdfast_archive::uploader::{Input, Note, Task};
@@ -9,7 +10,6 @@ use prometheus::{IntCounter, IntGauge};
 
 use super::backup_metrics::BackupMetrics;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::command::journal::time_text;
 use crate::exit::Exit;
 use crate::log;
 use crate::output::print_line;

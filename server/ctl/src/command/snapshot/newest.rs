@@ -7,10 +7,10 @@ use std::time::Duration;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
-use crate::cli::globals::Timeouts;
 use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
+use crate::read::Timeouts;
 use crate::read::observer::Observer;
 use crate::read::probe::Probe;
 

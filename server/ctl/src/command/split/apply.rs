@@ -18,7 +18,7 @@ use super::running::Running;
 use super::save::mark;
 use super::source::Progress;
 use super::unread;
-use crate::cli::globals::Timeouts;
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
 use crate::cluster::split::Side;
@@ -142,7 +142,7 @@ impl Target {
     /// Errors: the endpoints are not those of the side that stays, or it has no leader.
     async fn find(parsed: &ParsedArgs, header: &Header) -> Result<Target, Exit> {
         let (client, _) = parsed.connect().await?;
-        let timeouts = Timeouts::of(parsed);
+        let timeouts = globals::timeouts(parsed);
         let (mut sides, unread) = unread::histories(&client, timeouts).await?;
         // The checks below identify the side that stays without these endpoints.
         unread.iter().for_each(|it| print_error_line(&format!("Warning: cannot read {}", it.describe())));

@@ -12,7 +12,7 @@ use super::running;
 use super::source::{Source, Store};
 use super::stopped::{self, Directory};
 use super::unread::{self, Unread};
-use crate::cli::globals::Timeouts;
+use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cluster::split::Side;
 use crate::exit::Exit;
@@ -40,7 +40,7 @@ pub async fn find(
     client: Option<Client>,
     directories: Vec<Directory>,
 ) -> Result<(Found, Vec<Unread>), Exit> {
-    let timeouts = Timeouts::of(parsed);
+    let timeouts = globals::timeouts(parsed);
     let stopped = stopped::sources(directories);
     let (mut sides, unread) = match &client {
         Some(client) => unread::histories(client, timeouts).await?,

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use holdfast_api::clock::time_text;
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::holdfast::v1::Stamp;
 use holdfast_api::proto::holdfast::v1::stamp::Lack;
@@ -12,7 +13,6 @@ use super::log::Change;
 use super::outcome::count;
 use super::pair::Pair;
 use super::unread::Unread;
-use crate::command::journal::time_text;
 use crate::go::json::{Object, list, string};
 use crate::output::json_bytes::with_bytes;
 use crate::output::{Lines, Printable, Style, Unsupported};

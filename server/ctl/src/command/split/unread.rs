@@ -3,10 +3,10 @@
 use holdfast_client::{CallError, Client};
 use holdfast_incident::words::printable;
 
-use crate::cli::globals::Timeouts;
 use crate::cluster::split::Side;
 use crate::exit::{Code, Exit};
 use crate::go::json::Object;
+use crate::read::Timeouts;
 use crate::read::observer::Observer;
 use crate::read::probe::{Probe, ProbeError};
 

@@ -6,10 +6,10 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use serde_json::{Value, json};
 
-use crate::command::diff;
 use crate::console::past::Span;
 use crate::console::text::escaped;
 use crate::console::{Answer, Console, REQUESTS_AT_ONCE};
+use crate::read::diff;
 use crate::undo::commit::bytes_max;
 use crate::undo::{self, Action, CHANGED, LeaseUse, Step, Write};
 

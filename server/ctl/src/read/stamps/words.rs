@@ -3,13 +3,13 @@
 //! Users choose their names, so a name is quoted like a key. It can then neither control a terminal nor look like
 //! another part of the text.
 
+use holdfast_api::clock::time_text;
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::holdfast::v1::author::Cause;
 use holdfast_api::proto::holdfast::v1::stamp::Lack;
 use holdfast_api::proto::holdfast::v1::{Author, Stamp};
 use holdfast_incident::words::lease;
 
-use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
 use crate::screen::plain;
 

@@ -7,8 +7,8 @@ use holdfast_client::Client;
 use holdfast_incident::why::Answer;
 use holdfast_incident::words::date_and_time;
 
-use crate::cli::globals::Timeouts;
 use crate::go::json::Object;
+use crate::read::Timeouts;
 use crate::read::stamps::{self, StampReader, words};
 
 /// The stamp of one change.

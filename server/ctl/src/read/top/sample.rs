@@ -20,7 +20,7 @@ use pb::response_op::Response as Done;
 use tokio::time::{Instant, timeout};
 
 use super::prefixes::{Prefixes, Usage};
-use crate::command::history::follow;
+use crate::read::history::follow;
 
 /// Number of keys in one response.
 const PAGE_KEYS: i64 = 1000;

@@ -8,7 +8,8 @@ use futures_util::future::{join, join_all};
 use holdfast_api::proto::holdfast::v1::turns_client::TurnsClient;
 use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
 use holdfast_api::proto::holdfast::v1::{
-    ClientBlock, ClientTurns, ClientUsage, GroupUsage, TurnsRequest, UsageRequest,
+    ClientBlock, ClientTurns, ClientUsage, DisconnectRequest, DisconnectResponse, GroupUsage, TurnsRequest,
+    UsageRequest,
 };
 use holdfast_client::Client;
 use tonic::transport::Channel;
@@ -26,6 +27,12 @@ pub(crate) struct Live {
     pub groups: Vec<GroupUsage>,
     pub blocks: Vec<(String, ClientBlock)>,
     pub missing: Vec<(String, String)>,
+}
+
+/// A request, with the name and the answer of each member.
+pub(crate) struct Disconnection {
+    pub request: DisconnectRequest,
+    pub members: Vec<(String, Result<DisconnectResponse, String>)>,
 }
 
 impl Live {

@@ -13,12 +13,11 @@ use holdfast_incident::{Incident, words};
 use super::author::Authorship;
 use super::lock::Lock;
 use super::{Explanation, time_to_live, with_leader, within};
-use crate::cli::globals::Timeouts;
-use crate::command::history;
-use crate::output::History;
+use crate::read::Timeouts;
+use crate::read::history::{self, History};
 use crate::read::survey::{IncidentError, Survey};
 
-pub(crate) async fn explain_key(
+pub async fn explain_key(
     client: &Client,
     timeouts: Timeouts,
     key: &[u8],
