@@ -6,7 +6,8 @@ use crate::tree::{Finding, Tree};
 /// The top-level modules of a crate, lowest floor first.
 type Floors = &'static [&'static [&'static str]];
 
-const FOLDERS: &[(&str, Floors)] = &[("core/src/", CORE), ("server/member/src/", MEMBER)];
+const FOLDERS: &[(&str, Floors)] =
+    &[("core/src/", CORE), ("server/member/src/", MEMBER), ("server/ctl/src/", CTL)];
 
 const CORE: Floors = &[
     &[
@@ -50,8 +51,32 @@ const MEMBER: Floors = &[
     &["embed"],
 ];
 
+const CTL: Floors = &[
+    &["exit", "go", "screen", "signals", "terminal", "time", "undo"],
+    &["cluster"],
+    &["read"],
+    &["output"],
+    &["cli"],
+    &["archive", "diagnosis"],
+    &["console"],
+    &["command"],
+    &["unknown"],
+];
+
+/// The module of ctl that only judges, and the words that would bring I/O or a clock into it.
+const JUDGING: (&str, &[&str]) = ("server/ctl/src/cluster", &["async", "Client", "Instant", "Utc", "tokio"]);
+
 pub fn check(tree: &Tree) -> Vec<Finding> {
-    FOLDERS.iter().flat_map(|(folder, floors)| check_folder(tree, folder, floors)).collect()
+    let mut findings: Vec<Finding> =
+        FOLDERS.iter().flat_map(|(folder, floors)| check_folder(tree, folder, floors)).collect();
+
+    let (module, banned) = JUDGING;
+    for (path, code) in tree.code_without_tests(module) {
+        for (at, word) in source::words(&code, banned) {
+            findings.push(Finding::at(path, &code, at, format!("`{word}` belongs in the module read")));
+        }
+    }
+    findings
 }
 
 fn check_folder(tree: &Tree, folder: &str, floors: Floors) -> Vec<Finding> {

@@ -7,6 +7,7 @@ pub mod findings;
 pub mod hashes;
 pub mod overview;
 pub mod past;
+pub mod probe;
 pub mod problem;
 pub mod settings;
 pub mod split;

@@ -1,10 +1,15 @@
 //! Reads from a cluster what takes more than one call. Nothing here parses flags or prints.
 
+mod connection;
+pub mod diagnosis;
 pub mod diff;
+mod hashes;
 pub mod history;
 pub mod moment;
 pub mod observer;
-pub mod probe;
+mod past;
+mod probe;
+pub mod side;
 pub mod stamps;
 pub mod survey;
 pub mod top;

@@ -6,7 +6,7 @@ use holdfast_api::equality::Equality;
 use holdfast_api::go::duration;
 
 use super::overview::{MemberView, Overview, Reading};
-use crate::read::probe::Software;
+use super::probe::Software;
 
 /// The earliest patch release of each minor version with which the move is tested.
 const TESTED: [(&str, u32); 3] = [("3.5.", 36), ("3.6.", 17), ("3.7.", 4)];

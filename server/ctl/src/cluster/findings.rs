@@ -11,10 +11,12 @@ use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
 
 use super::overview::{MemberView, Overview};
+use super::past::Past;
+use super::probe::{Probe, ProbeError};
 use super::problem::Problem;
-use super::split::Side;
+use super::split::{self, Look, Side};
 use super::witness::{READ_FAST, Witness, is_same_address};
-use crate::read::probe::{Probe, ProbeError};
+use super::{hashes, settings};
 use crate::screen::plain;
 
 /// The limit for a linearizable read if the heartbeat interval is unknown. etcd counts a longer one as slow.
@@ -36,6 +38,37 @@ pub struct Findings {
     pub problems: Vec<Problem>,
     /// Sentences about checks that this user, this server or this amount of data does not allow.
     pub unchecked: Vec<String>,
+}
+
+impl Examination {
+    /// `of_data`: the result of the comparison of hashes. `given`: the endpoints that the user has named.
+    pub fn new(
+        mut overview: Overview,
+        look: &Look,
+        past: &Past,
+        of_data: Findings,
+        given: &[String],
+    ) -> Examination {
+        let Look { shown, others, silent } = look;
+        let mut found = of_data;
+        if found.problems.is_empty() {
+            found.problems.extend(hashes::missing_revisions(&overview, shown));
+        }
+        found.problems.extend(silent_endpoints(&overview, silent, given));
+        found.problems.extend(slow_disks(&overview, shown));
+        found.problems.extend(prefix_quotas(&overview, shown));
+        found.unchecked.extend(unreported(&overview));
+        found.append(settings::compare(&overview, past));
+        found.append(reads(&overview, shown, past.heartbeat()));
+        found.append(past.findings(&overview));
+
+        let mut problems = split::problems(&overview, shown, others);
+        problems.append(&mut overview.problems);
+        problems.append(&mut found.problems);
+        problems.sort_by_key(|problem| problem.kind != "split_brain");
+        overview.problems = problems;
+        Examination { overview, unchecked: found.unchecked }
+    }
 }
 
 impl Findings {
@@ -60,7 +93,7 @@ pub fn is_denied(error: &CallError) -> bool {
 }
 
 /// The endpoints that the user has given and that do not respond, unless a member is reported for them.
-pub fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String]) -> Vec<Problem> {
+fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String]) -> Vec<Problem> {
     let lost = overview.members.iter().filter(|view| view.reading.is_err());
     let reported: Vec<&String> = lost.flat_map(|view| &view.member.client_ur_ls).collect();
     let is_new = |probe: &&Probe| {
@@ -145,7 +178,7 @@ pub fn unreported(overview: &Overview) -> Vec<String> {
     members.map(sentence).collect()
 }
 
-pub fn prefix_quotas(overview: &Overview, shown: &Side) -> Vec<Problem> {
+fn prefix_quotas(overview: &Overview, shown: &Side) -> Vec<Problem> {
     let reports: BTreeMap<u64, &MemberReport> =
         shown.witnesses.iter().filter_map(|it| Some((it.id(), it.probe.software.report()?))).collect();
 
@@ -202,7 +235,7 @@ fn twin(overview: &Overview, witness: &Witness) -> Problem {
 }
 
 /// The state of the side `shown`. A member whose address leads to one of the `others` counts as not responding.
-pub fn overview(at_unix_ms: i64, shown: &Side, others: &[Side], silent: &[Probe]) -> Overview {
+pub fn overview(at_unix_ms: i64, Look { shown, others, silent }: &Look) -> Overview {
     let elsewhere = others
         .iter()
         .flat_map(|side| &side.witnesses)

@@ -2,8 +2,8 @@
 //! compares its data by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
-use futures_util::future::join_all;
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
@@ -39,9 +39,24 @@ pub struct Round<'a> {
     pub responses: Vec<(&'a Witness, Result<pb::HashKvResponse, CallError>)>,
 }
 
-/// Compares the data, unless it is larger than `bytes_max`.
-pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findings {
-    let mut findings = Findings::default();
+/// The conclusion from the rounds so far.
+///
+/// A difference must appear twice, because a new state version changes the hash, and members apply it at different
+/// times. Hashes are not comparable while members apply a compaction. If that is at the current revision, only a
+/// request for the current one succeeds on all members.
+#[derive(Default)]
+pub struct Rounds {
+    count: usize,
+    has_differed: bool,
+}
+
+/// The endpoints whose hashes are to be compared. There are none if the data is larger than `bytes_max`.
+pub fn select<'a>(
+    overview: &Overview,
+    shown: &'a Side,
+    bytes_max: i64,
+    findings: &mut Findings,
+) -> Vec<&'a Witness> {
     let witnesses = compared(shown);
     let is_moving = EtcdMove::of(overview).is_some();
     let bytes_max = if is_moving { MOVING_BYTES_MAX } else { bytes_max };
@@ -49,7 +64,7 @@ pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findi
         findings.unchecked.push("A member has not compared its data with that of etcd yet.".to_owned());
     }
     if witnesses.len() < 2 {
-        return findings;
+        return Vec::new();
     }
     if witnesses.iter().any(|it| it.status.db_size_in_use > bytes_max) {
         // During a move, the members compare their data themselves.
@@ -60,16 +75,9 @@ pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findi
                 bytes_max >> 20
             ));
         }
-        return findings;
+        return Vec::new();
     }
-    let revision = witnesses.iter().map(|it| it.revision()).min().unwrap_or(0);
-    let first = request(&witnesses, revision).await;
-    let again = async |at_current: bool| {
-        let revision = catch_up(&witnesses).await;
-        request(&witnesses, if at_current { 0 } else { revision }).await
-    };
-    findings.append(conclude(overview, first, again).await);
-    findings
+    witnesses
 }
 
 /// The endpoints whose members have applied all that was committed. The others are reported for that.
@@ -88,70 +96,54 @@ fn compared(shown: &Side) -> Vec<&Witness> {
     all
 }
 
-/// Waits until the members have applied all that is committed. Returns a revision that all of them have.
-async fn catch_up(witnesses: &[&Witness]) -> i64 {
-    let revision = async |witness: &&Witness| {
-        let (_, read) = witness.connection.as_ref()?.read().await.ok()?;
-        Some(read.status?.header?.revision)
-    };
-    let revisions = join_all(witnesses.iter().map(revision)).await;
-    witnesses.iter().zip(revisions).map(|(it, revision)| revision.unwrap_or(it.revision())).min().unwrap_or(0)
-}
-
-async fn request<'a>(witnesses: &[&'a Witness], revision: i64) -> Round<'a> {
-    let request = pb::HashKvRequest { revision };
-    let each = witnesses.iter().map(|it| it.call("/etcdserverpb.Maintenance/HashKV", &request));
-    Round { revision, responses: witnesses.iter().copied().zip(join_all(each).await).collect() }
-}
-
-/// Repeats the requests with `again` until their result is certain. Its argument selects the current revision.
-///
-/// A difference must appear twice, because a new state version changes the hash, and members apply it at different
-/// times.
-/// Hashes are not comparable while members apply a compaction. If that is at the current revision, only a request for
-/// the current one succeeds on all members.
-pub async fn conclude<'a>(
-    overview: &Overview,
-    mut round: Round<'a>,
-    mut again: impl AsyncFnMut(bool) -> Round<'a>,
-) -> Findings {
-    let mut findings = Findings::default();
-    let mut has_differed = false;
-    let mut rounds_left = ROUNDS_MAX;
-    let reason = loop {
-        rounds_left -= 1;
+impl Rounds {
+    /// Adds what is certain to `findings`. If another round is needed, returns whether it is for the current revision.
+    pub fn judge(
+        &mut self,
+        overview: &Overview,
+        round: &Round<'_>,
+        findings: &mut Findings,
+    ) -> ControlFlow<(), bool> {
+        self.count += 1;
         let errors =
             || round.responses.iter().filter_map(|(it, response)| Some((it.id(), response.as_ref().err()?)));
         if errors().any(|(_, error)| is_denied(error)) {
-            break "that needs the role root";
+            return give_up(overview, "that needs the role root", findings);
         }
         for (id, error) in errors().filter(|(_, error)| !error.is(Refusal::Compacted)) {
             findings.unanswered(overview, id, "the hash of its data", &error.to_string());
         }
+
         let hashes = round.hashes(overview);
         let difference = hashes.values().find(|groups| groups.len() > 1);
-        if let Some(groups) = difference.filter(|_| has_differed) {
+        if let Some(groups) = difference.filter(|_| self.has_differed) {
             findings.problems.push(other_data(groups.values()));
-            return findings;
+            return ControlFlow::Break(());
         }
-        has_differed |= difference.is_some();
+        self.has_differed |= difference.is_some();
+
         let releases: BTreeSet<_> = hashes.keys().map(|(program, release, ..)| (program, release)).collect();
         let is_comparable =
             errors().all(|(_, it)| !it.is(Refusal::Compacted)) && releases.len() == hashes.len();
         match (difference, is_comparable) {
-            (None, _) if !findings.problems.is_empty() => return findings,
-            (None, true) if releases.len() > 1 => break "they run different releases",
-            (None, true) => return findings,
-            _ if rounds_left == 0 => break "their revisions or compactions kept changing",
-            (Some(_), _) => round = again(round.revision == 0).await,
-            (None, false) => round = again(round.revision != 0).await,
+            (None, _) if !findings.problems.is_empty() => ControlFlow::Break(()),
+            (None, true) if releases.len() > 1 => give_up(overview, "they run different releases", findings),
+            (None, true) => ControlFlow::Break(()),
+            _ if self.count == ROUNDS_MAX => {
+                give_up(overview, "their revisions or compactions kept changing", findings)
+            }
+            (Some(_), _) => ControlFlow::Continue(round.revision == 0),
+            (None, false) => ControlFlow::Continue(round.revision != 0),
         }
-    };
+    }
+}
+
+fn give_up(overview: &Overview, reason: &str, findings: &mut Findings) -> ControlFlow<(), bool> {
     // One member may respond at several addresses.
     if overview.members.len() > 1 {
         findings.unchecked.push(format!("The data of the members was not compared, because {reason}."));
     }
-    findings
+    ControlFlow::Break(())
 }
 
 impl Round<'_> {

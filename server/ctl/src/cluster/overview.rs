@@ -5,8 +5,8 @@ use std::fmt;
 
 use holdfast_api::proto::etcdserverpb as pb;
 
+use super::probe::{ClockOffset, Probe, ProbeError, Software};
 use super::problem::{Problem, problems};
-use crate::read::probe::{ClockOffset, Probe, ProbeError, Software};
 use crate::screen::plain;
 
 pub(super) const DAY_SECONDS: i64 = 24 * 60 * 60;

@@ -6,22 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::CallError;
-use holdfast_client::page::page;
-use holdfast_core::status::Status as Refusal;
 use holdfast_incident::event::{CampaignReason, Run};
-use holdfast_incident::{Entry, Event, Timeline, words};
-use tokio::time::timeout;
-use tonic::Code;
+use holdfast_incident::{Entry, Event, words};
 
 use super::etcd_move::EtcdMove;
-use super::findings::{Findings, is_denied};
-use super::overview::{MemberView, Overview};
+use super::findings::Findings;
+use super::overview::Overview;
 use super::problem::Problem;
-use super::split::Side;
-use super::witness::Witness;
 
 /// Older events do not count. Kubernetes waits up to five minutes before it starts a container again.
 const WINDOW_MS: i64 = 15 * 60_000;
@@ -33,7 +25,7 @@ const CRASHES_MIN: usize = 3;
 /// row, to replace a certificate authority.
 const SERIES_MIN: usize = 4;
 /// A shorter silence may be that of a member which has just started.
-const SILENCE_MS_MIN: i64 = 5000;
+pub const SILENCE_MS_MIN: i64 = 5000;
 /// The term of a new cluster after its first election.
 const FIRST_TERM: u64 = 2;
 
@@ -45,9 +37,22 @@ pub struct Past {
     /// They are read only if a timeline is missing.
     pub counters: BTreeMap<u64, Counters>,
     /// The members without a timeline, with the reason.
-    pub missing: BTreeMap<u64, &'static str>,
+    pub missing: BTreeMap<u64, NoTimeline>,
     /// The members that should have returned a timeline, with the error.
-    failed: BTreeMap<u64, String>,
+    pub failed: BTreeMap<u64, CallError>,
+}
+
+/// Why a member has no timeline for this user.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum NoTimeline {
+    #[error("its server has no timeline")]
+    NotKept,
+    #[error("only root may read its timeline")]
+    Denied,
+    #[error("it is a learner")]
+    Learner,
+    #[error("its endpoint leads to several members")]
+    SeveralMembers,
 }
 
 /// What the metrics of a member show of its past.
@@ -67,34 +72,6 @@ enum Unproven {
 }
 
 impl Past {
-    /// `within`: the timeout of each request.
-    pub async fn read(overview: &Overview, shown: &Side, within: Duration) -> Past {
-        let witness = |view: &MemberView| {
-            let own = shown.witnesses.iter().filter(|it| it.id() == view.member.id);
-            // Another endpoint may be a proxy for several members.
-            own.max_by_key(|it| {
-                (it.probe.software.is_holdfast(), view.member.client_ur_ls.contains(&it.probe.endpoint))
-            })
-        };
-        let witnesses: Vec<&Witness> = overview.members.iter().filter_map(witness).collect();
-        let mut past = Past::default();
-        for (witness, timeline) in
-            witnesses.iter().zip(join_all(witnesses.iter().map(|it| timeline(it))).await)
-        {
-            match timeline {
-                Ok(Ok(entries)) => drop(past.timelines.insert(witness.id(), entries)),
-                Ok(Err(reason)) => drop(past.missing.insert(witness.id(), reason)),
-                Err(error) => drop(past.failed.insert(witness.id(), error.to_string())),
-            }
-        }
-        if !past.missing.is_empty() {
-            let each =
-                witnesses.iter().map(async |it| Some((it.id(), counters(it, overview, within).await?)));
-            past.counters = join_all(each).await.into_iter().flatten().collect();
-        }
-        past
-    }
-
     /// The current run of each member that has a timeline.
     pub fn runs(&self) -> impl Iterator<Item = (u64, &Run)> {
         self.timelines.iter().filter_map(|(id, entries)| {
@@ -113,7 +90,7 @@ impl Past {
     pub fn findings(&self, overview: &Overview) -> Findings {
         let mut findings = Findings::default();
         for (id, why) in &self.failed {
-            findings.unanswered(overview, *id, "its timeline", why);
+            findings.unanswered(overview, *id, "its timeline", &why.to_string());
         }
         for view in &overview.members {
             let member_id = view.member.id;
@@ -317,41 +294,6 @@ fn series(times_ms: impl Iterator<Item = i64>, count_min: usize) -> Option<(usiz
     let pause_ms = times_ms.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0);
     let continues = -times_ms.last()? <= QUIET_MS.max(2 * pause_ms);
     (continues && times_ms.len() >= count_min).then(|| (times_ms.len(), -times_ms[0]))
-}
-
-/// The entries of a member, or why it has none for this user. Errors: the request has failed for another reason.
-async fn timeline(witness: &Witness) -> Result<Result<Vec<Entry>, &'static str>, CallError> {
-    const NONE: &str = "its server has no timeline";
-    if !witness.probe.software.is_holdfast() {
-        return Ok(Err(NONE));
-    }
-    let response: TimelineResponse =
-        match witness.call("/holdfast.v1.Journal/Timeline", &TimelineRequest::default()).await {
-            Ok(response) => response,
-            Err(error) if is_denied(&error) => return Ok(Err("only root may read its timeline")),
-            Err(error) if error.is(Refusal::NotSupportedForLearner) => return Ok(Err("it is a learner")),
-            Err(CallError::Status { code: Code::Unimplemented | Code::FailedPrecondition, .. }) => {
-                return Ok(Err(NONE));
-            }
-            Err(error) => return Err(error),
-        };
-    if response.header.is_some_and(|header| header.member_id != witness.id()) {
-        return Ok(Err("its endpoint leads to several members"));
-    }
-    let mut entries = Timeline::read(witness.id(), &response.entries, Some(0)).entries;
-    let now_ms = response.sent_unix_ms.clamp(0, i64::MAX / 4);
-    // A clock that was set back between two runs leaves entries in the future, whose age is unknown.
-    entries.retain(|entry| entry.at_ms <= now_ms + SILENCE_MS_MIN);
-    entries.iter_mut().for_each(|entry| entry.at_ms = (entry.at_ms - now_ms).min(0));
-    Ok(Ok(entries))
-}
-
-async fn counters(witness: &Witness, overview: &Overview, within: Duration) -> Option<Counters> {
-    let tls = witness.connection.as_ref()?.client.tls();
-    let metrics =
-        timeout(within, page(&witness.probe.endpoint, tls.as_deref(), "/metrics")).await.ok()?.ok()?;
-    let ahead_ms = witness.probe.clock.map_or(0, |clock| clock.min_ms.midpoint(clock.max_ms));
-    Counters::parse(&metrics, overview.at_unix_ms + ahead_ms)
 }
 
 impl Counters {

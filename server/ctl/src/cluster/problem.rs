@@ -9,8 +9,8 @@ use holdfast_api::server_info::NOT_SERVING;
 use holdfast_core::status::Status as Refusal;
 
 use super::overview::{DAY_SECONDS, MemberView, Overview, Reading, Silence, alarm};
+use super::probe::{ClockOffset, ProbeError};
 use crate::go::humanize;
-use crate::read::probe::{ClockOffset, ProbeError};
 use crate::screen::plain;
 
 /// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.

@@ -7,13 +7,19 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::Client;
 
 use super::overview::Overview;
+use super::probe::Probe;
 use super::problem::Problem;
-use super::witness::{Witness, has_password, is_same_address};
-use crate::exit::{Exit, bad_connection};
+use super::witness::{Witness, is_same_address};
 use crate::screen::plain;
+
+/// The responses of all endpoints.
+pub struct Look {
+    pub shown: Side,
+    pub others: Vec<Side>,
+    pub silent: Vec<Probe>,
+}
 
 /// Endpoints that share one log, as far as that can be seen.
 pub struct Side {
@@ -61,43 +67,10 @@ pub fn histories(shown: Side, mut others: Vec<Side>) -> Vec<Side> {
     others
 }
 
-/// Tells the user of another command about a split brain. `consequence`: a sentence about that command.
-pub fn warning(histories: &[Side], consequence: &str) -> String {
-    let each: Vec<String> = histories.iter().map(Side::describe).collect();
-    format!(
-        "Warning: split brain. The endpoints belong to {} different histories: {}. {consequence} `holdfastctl why \
-         split` compares them.",
-        histories.len(),
-        each.join("; ")
-    )
-}
-
 impl Side {
     /// Whether the user has named one of its endpoints.
     pub fn is_given(&self) -> bool {
         self.witnesses.iter().any(|it| it.is_given)
-    }
-
-    /// The member that knows most, among those to which the user's password may be sent.
-    pub fn best(&self, client: &Client) -> &Witness {
-        let rank = |it: &&Witness| {
-            let may_log_in = it.is_given || !has_password(client);
-            let is_readable = !it.status.is_learner && it.serves_keys();
-            (may_log_in, is_readable, it.confirmed().is_some(), it.revision(), it.is_given)
-        };
-        self.witnesses.iter().max_by_key(rank).expect("a side is never empty")
-    }
-
-    /// A client that reaches only this side. `client` has the user's settings.
-    pub async fn connect(&self, client: &Client) -> Result<Client, Exit> {
-        let Witness { probe, is_given, .. } = self.best(client);
-        if !is_given && has_password(client) {
-            return Err(Exit::arguments(format!(
-                "add {} to --endpoints; the password is sent only to endpoints that you have named",
-                plain(probe.endpoint.as_bytes())
-            )));
-        }
-        Client::connect(client.config().at(&probe.endpoint)).await.map_err(bad_connection)
     }
 
     pub fn first(&self) -> &Witness {

@@ -11,13 +11,13 @@ use holdfast_incident::event::{CampaignReason, Run};
 use holdfast_incident::{Entry, Event};
 
 use super::findings::{self, Findings};
-use super::hashes::{self, Round};
+use super::hashes::{Round, Rounds};
 use super::overview::Overview;
-use super::past::{Counters, Past};
+use super::past::{Counters, NoTimeline, Past};
+use super::probe::{Probe, Software};
 use super::settings;
-use super::split::{self, Side};
+use super::split::{self, Look, Side};
 use super::witness::{Read, Witness};
-use crate::read::probe::{Probe, Software};
 
 /// An endpoint, as `ADDRESS ID MEMBERS LEADER TERM REVISION`. Each id is a digit. With the leader 0, there is no read.
 /// The log has ten entries more than the revision.
@@ -69,7 +69,8 @@ const HEALTHY: [&str; 3] = ["a 1 123 1 2 20", "b 2 123 1 2 20", "c 3 123 1 2 20"
 fn look(witnesses: Vec<Witness>) -> (Overview, Side, Vec<Side>) {
     let mut others = split::sides(witnesses, None);
     let shown = others.remove(0);
-    (findings::overview(0, &shown, &others, &[]), shown, others)
+    let look = Look { shown, others, silent: Vec::new() };
+    (findings::overview(0, &look), look.shown, look.others)
 }
 
 fn healthy() -> (Overview, Side) {
@@ -175,7 +176,7 @@ fn reads_that_are_slow_or_fail_are_reported() {
 
 /// Each round has a character for each member: a digit is a hash, `c` one after another compaction, and the rest
 /// errors.
-async fn compare(rounds: &[&str]) -> Findings {
+fn compare(rounds: &[&str]) -> Findings {
     let (overview, shown) = healthy();
     let round = |text: &&str| {
         let refused = |refusal: Refusal| Err(CallError::from(tonic::Status::unknown(refusal.text())));
@@ -188,16 +189,16 @@ async fn compare(rounds: &[&str]) -> Findings {
         };
         Round { revision: 20, responses: shown.witnesses.iter().zip(text.chars().map(response)).collect() }
     };
-    let mut rounds = rounds.iter().map(round);
-    let first = rounds.next().expect("there is a round");
-    let findings =
-        hashes::conclude(&overview, first, async |_| rounds.next().expect("a round is left")).await;
-    assert!(rounds.next().is_none(), "a round was not requested");
+
+    let mut findings = Findings::default();
+    let mut judged = Rounds::default();
+    let last = rounds.iter().position(|text| judged.judge(&overview, &round(text), &mut findings).is_break());
+    assert_eq!(last, Some(rounds.len() - 1), "the comparison must end with the last round");
     findings
 }
 
-#[tokio::test]
-async fn data_is_equal_different_or_said_to_be_unknown() {
+#[test]
+fn data_is_equal_different_or_said_to_be_unknown() {
     for (case, rounds, problems, unchecked_count) in [
         ("equal", &["111"][..], &[][..], 0),
         ("a member applies a state version late", &["221", "222"], &[], 0),
@@ -208,7 +209,7 @@ async fn data_is_equal_different_or_said_to_be_unknown() {
         ("no root", &["DDD"], &[], 1),
         ("never comparable", &["11c"; 4], &[], 1),
     ] {
-        let findings = compare(rounds).await;
+        let findings = compare(rounds);
         assert_eq!((&kinds(&findings)[..], findings.unchecked.len()), (problems, unchecked_count), "{case}");
     }
 }
@@ -292,7 +293,7 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
         };
         let mut past = Past::default();
         past.counters = (1..).zip(uptimes_s).map(counters).collect();
-        past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, "its server has no timeline")));
+        past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, NoTimeline::NotKept)));
         let findings = past.findings(&overview);
         assert_eq!((findings.problems.len(), findings.unchecked.len()), expected, "{case}: {findings:?}");
     }

@@ -153,7 +153,10 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     let selection = Selection::of(parsed)?;
     let (client, _) = parsed.connect_bounded().await?;
     selection.save(
-        Survey::new(&client, globals::timeouts(parsed)).await?.incident(&selection.request()).await?,
+        Survey::new(&client, globals::timeouts(parsed))
+            .await?
+            .incident(&selection.request(), print_error_line)
+            .await?,
         path,
     )
 }

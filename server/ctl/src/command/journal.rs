@@ -41,7 +41,10 @@ async fn journal(parsed: &ParsedArgs) -> CommandResult {
             expired_until_unix_ms: i64::MAX,
             ..Default::default()
         };
-        let mut incident = Survey::new(&client, globals::timeouts(parsed)).await?.incident(&request).await?;
+        let mut incident = Survey::new(&client, globals::timeouts(parsed))
+            .await?
+            .incident(&request, print_error_line)
+            .await?;
         incident.cut(since_unix_ms, i64::MAX);
         printer.print(&incident)?;
         why::gaps(&incident, 0, true).iter().for_each(|gap| print_error_line(&format!("Warning: {gap}")));

@@ -10,16 +10,16 @@ use holdfast_client::{CallError, Client};
 use tokio::join;
 use tokio::time::Instant;
 
+use super::connection::{Connections, has_password};
+use super::side::ConnectedSide;
+use super::{Timeouts, hashes, past};
 use crate::cluster::findings::{self, Examination, Findings};
-use crate::cluster::hashes;
+use crate::cluster::hashes::OFTEN_BYTES_MAX;
 use crate::cluster::overview::Overview;
-use crate::cluster::past::Past;
-use crate::cluster::settings;
-use crate::cluster::split::{self, Side};
-use crate::cluster::witness::{Witness, has_password};
+use crate::cluster::probe::Probe;
+use crate::cluster::split::{self, Look, Side};
+use crate::cluster::witness::Witness;
 use crate::exit::Exit;
-use crate::read::Timeouts;
-use crate::read::probe::Probe;
 
 /// Endpoints also disagree if the members or the leader change between their responses, but not this many times in a
 /// row.
@@ -53,16 +53,9 @@ struct Comparison {
     findings: Findings,
 }
 
-/// The responses of all endpoints.
-struct Look {
-    shown: Side,
-    others: Vec<Side>,
-    silent: Vec<Probe>,
-}
-
 /// Why no endpoint has listed the members.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum ObserveError {
+pub enum ObserveError {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("no endpoint responds within --dial-timeout")]
@@ -78,56 +71,34 @@ impl From<ObserveError> for Exit {
 impl Observer {
     pub fn new(client: Client, timeouts: Timeouts) -> Observer {
         let endpoints = client.config().endpoints.iter().cloned().collect();
-        let hashed_bytes_max = hashes::OFTEN_BYTES_MAX;
+        let hashed_bytes_max = OFTEN_BYTES_MAX;
         Observer { client, timeouts, endpoints, cluster_id: None, hashed_bytes_max, comparison: None }
     }
 
+    /// Like `examine`, but only with the problems that the reports of the members show.
+    pub async fn locate(&mut self) -> Result<Overview, ObserveError> {
+        let (look, _) = self.look().await?;
+        Ok(findings::overview(Utc::now().timestamp_millis(), &look))
+    }
+
     /// Errors: no endpoint responds, or the user may not see the state.
-    pub async fn observe(&mut self) -> Result<Overview, Exit> {
-        Ok(self.examine().await?.overview)
+    pub async fn examine(&mut self) -> Result<Examination, ObserveError> {
+        let (look, connections) = self.look().await?;
+        let overview = findings::overview(Utc::now().timestamp_millis(), &look);
+        let (past, of_data) = join!(
+            past::read(&overview, &look.shown, &connections, self.timeouts.dial),
+            self.compare(&overview, &look.shown, &connections)
+        );
+        Ok(Examination::new(overview, &look, &past, of_data, &self.client.config().endpoints))
     }
 
-    /// Like `observe`, but only with the problems that the status of the members shows.
-    pub(crate) async fn locate(&mut self) -> Result<Overview, ObserveError> {
-        let Look { shown, others, silent } = self.look().await?;
-        Ok(findings::overview(Utc::now().timestamp_millis(), &shown, &others, &silent))
-    }
-
-    /// Like `observe`, and also returns what could not be checked.
-    pub(crate) async fn examine(&mut self) -> Result<Examination, ObserveError> {
-        let Look { shown, others, silent } = self.look().await?;
-        let mut overview = findings::overview(Utc::now().timestamp_millis(), &shown, &others, &silent);
-        let within = self.timeouts.dial;
-        let (past, mut found) = join!(Past::read(&overview, &shown, within), self.compare(&overview, &shown));
-        if found.problems.is_empty() {
-            found.problems.extend(hashes::missing_revisions(&overview, &shown));
-        }
-        found.problems.extend(findings::silent_endpoints(
-            &overview,
-            &silent,
-            &self.client.config().endpoints,
-        ));
-        found.problems.extend(findings::slow_disks(&overview, &shown));
-        found.problems.extend(findings::prefix_quotas(&overview, &shown));
-        found.unchecked.extend(findings::unreported(&overview));
-        found.append(settings::compare(&overview, &past));
-        found.append(findings::reads(&overview, &shown, past.heartbeat()));
-        found.append(past.findings(&overview));
-        let mut problems = split::problems(&overview, &shown, &others);
-        problems.append(&mut overview.problems);
-        problems.append(&mut found.problems);
-        problems.sort_by_key(|problem| problem.kind != "split_brain");
-        overview.problems = problems;
-        Ok(Examination { overview, unchecked: found.unchecked })
-    }
-
-    async fn compare(&mut self, overview: &Overview, shown: &Side) -> Findings {
+    async fn compare(&mut self, overview: &Overview, shown: &Side, connections: &Connections) -> Findings {
         let members = shown.witnesses.iter().filter(|it| it.confirmed().is_some()).map(Witness::id).collect();
         let is_valid = |last: &&Comparison| last.members == members && Instant::now() < last.valid_until;
         if let Some(last) = self.comparison.as_ref().filter(is_valid) {
             return last.findings.clone();
         }
-        let findings = hashes::compare(overview, shown, self.hashed_bytes_max).await;
+        let findings = hashes::compare(overview, shown, connections, self.hashed_bytes_max).await;
         let is_complete = findings.problems.iter().all(|problem| problem.kind != "unanswered");
         let valid_until = Instant::now() + if is_complete { COMPARISON_VALID } else { COMPARISON_RETRY };
         self.comparison = Some(Comparison { valid_until, members, findings: findings.clone() });
@@ -136,19 +107,22 @@ impl Observer {
 
     /// The histories that the endpoints and the members in their lists belong to, which are never empty, and the
     /// endpoints that have returned no status.
-    pub(crate) async fn histories(&self) -> Result<(Vec<Side>, Vec<Probe>), ObserveError> {
-        let Look { shown, others, silent } = self.settled_look().await?;
-        Ok((split::histories(shown, others), silent))
+    pub async fn histories(&self) -> Result<(Vec<ConnectedSide>, Vec<Probe>), ObserveError> {
+        let (Look { shown, others, silent }, connections) = self.settled_look().await?;
+        let connected = |side| ConnectedSide { side, connections: connections.clone() };
+        Ok((split::histories(shown, others).into_iter().map(connected).collect(), silent))
     }
 
     /// The histories that the user's endpoints belong to, and the response of each, in their order. No other member is
     /// queried, and no endpoint has to list the members, so all may be learners.
-    pub(crate) async fn given_histories(&self) -> (Vec<Side>, Vec<Probe>) {
+    pub async fn given_histories(&self) -> (Vec<Side>, Vec<Probe>) {
         let mut looks_left = LOOKS_MAX;
         loop {
             looks_left -= 1;
-            let given = self.client.config().endpoints.iter();
-            let found = join_all(given.map(|it| Witness::find(&self.client, it, true, self.timeouts))).await;
+            let given = &self.client.config().endpoints;
+            let mut connections = Connections::default();
+            let found =
+                connections.find(given.iter().map(|it| (it, &self.client)), given, self.timeouts).await;
             let probe_of = |found: &Result<Witness, Box<Probe>>| match found {
                 Ok(witness) => witness.probe.clone(),
                 Err(probe) => Probe::clone(probe),
@@ -158,7 +132,7 @@ impl Observer {
             // A single endpoint has one history, so it need not wait for a majority.
             let mut witnesses: Vec<Witness> = found.into_iter().flatten().collect();
             if witnesses.len() > 1 {
-                join_all(witnesses.iter_mut().map(Witness::confirm)).await;
+                join_all(witnesses.iter_mut().map(|it| connections.confirm(it))).await;
             }
             let mut sides = split::sides(witnesses, None).into_iter();
             let histories = sides.next().map_or(Vec::new(), |shown| split::histories(shown, sides.collect()));
@@ -169,17 +143,17 @@ impl Observer {
     }
 
     /// Like `settled_look`, and remembers the cluster for the next check.
-    async fn look(&mut self) -> Result<Look, ObserveError> {
-        let look = self.settled_look().await?;
+    async fn look(&mut self) -> Result<(Look, Connections), ObserveError> {
+        let (look, connections) = self.settled_look().await?;
         let advertised = self.advertised(look.shown.members());
         self.endpoints = self.client.config().endpoints.iter().cloned().chain(advertised).collect();
         self.cluster_id = Some(look.shown.first().header.cluster_id);
         self.select_endpoints(&look.shown);
-        Ok(look)
+        Ok((look, connections))
     }
 
     /// Errors: no endpoint lists the members.
-    async fn settled_look(&self) -> Result<Look, ObserveError> {
+    async fn settled_look(&self) -> Result<(Look, Connections), ObserveError> {
         if self.cluster_id.is_some() && has_password(&self.client) {
             // A call renews the token if it has expired since the last check. The probes report any failure.
             self.client
@@ -192,7 +166,8 @@ impl Observer {
         let mut looks_left = LOOKS_MAX;
         loop {
             looks_left -= 1;
-            let (mut witnesses, silent) = self.find().await;
+            let mut connections = Connections::default();
+            let (mut witnesses, silent) = self.find(&mut connections).await;
             if witnesses.iter().all(|it| it.members.is_none()) {
                 // The client waits for a server that is starting, and has the error for one that refuses the user.
                 let client = self.client.clone().until(Instant::now() + self.timeouts.call);
@@ -204,7 +179,7 @@ impl Observer {
                     (false, _) => continue,
                 }
             }
-            join_all(witnesses.iter_mut().map(Witness::confirm)).await;
+            join_all(witnesses.iter_mut().map(|it| connections.confirm(it))).await;
             let probed = witnesses.iter().map(|it| &it.probe).chain(&silent);
             let probed: BTreeSet<String> = probed.map(|probe| probe.endpoint.clone()).collect();
             let mut others = split::sides(witnesses, self.cluster_id);
@@ -214,13 +189,13 @@ impl Observer {
             let is_settled = advertised.is_subset(&probed)
                 && others.iter().all(|side| side.first().header.cluster_id != cluster_id);
             if is_settled || looks_left == 0 {
-                return Ok(Look { shown, others, silent });
+                return Ok((Look { shown, others, silent }, connections));
             }
         }
     }
 
     /// Queries the known endpoints, and those of the members that they list. Returns those that respond, and the rest.
-    async fn find(&self) -> (Vec<Witness>, Vec<Probe>) {
+    async fn find(&self, connections: &mut Connections) -> (Vec<Witness>, Vec<Probe>) {
         let given = &self.client.config().endpoints;
         let mut witnesses: Vec<Witness> = Vec::new();
         let mut silent = Vec::new();
@@ -228,10 +203,7 @@ impl Observer {
         let mut next: BTreeMap<String, Client> =
             self.endpoints.iter().map(|endpoint| (endpoint.clone(), self.client.clone())).collect();
         for _ in 0..HOPS_MAX {
-            let each = next.iter().map(|(endpoint, client)| {
-                Witness::find(client, endpoint, given.contains(endpoint), self.timeouts)
-            });
-            for found in join_all(each).await {
+            for found in connections.find(next.iter(), given, self.timeouts).await {
                 match found {
                     Ok(witness) => witnesses.push(witness),
                     Err(probe) => silent.push(*probe),
@@ -242,7 +214,7 @@ impl Observer {
             let meant = witnesses.iter().filter(|it| it.is_given).map(|it| it.header.cluster_id);
             let meant: BTreeSet<u64> = meant.chain(self.cluster_id).collect();
             for witness in witnesses.iter().filter(|it| meant.contains(&it.header.cluster_id)) {
-                let (Some(members), Some(connection)) = (&witness.members, &witness.connection) else {
+                let (Some(members), Ok(connection)) = (&witness.members, connections.to(witness)) else {
                     continue;
                 };
                 let new = self.advertised(members).into_iter().filter(|url| !tried.contains(url));

@@ -6,147 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
-use holdfast_api::equality::Equality;
-use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
+use holdfast_api::proto::holdfast::v1::ReportRequest;
 use holdfast_api::proto::holdfast::v1::reports_client::ReportsClient;
-use holdfast_api::proto::holdfast::v1::{MemberReport, ReportRequest, Vacancy};
 use holdfast_api::server_info::VERSION_KEY;
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
-use holdfast_client::{CallError, ChannelError, Client, ConnectError, tls};
+use holdfast_client::{CallError, ChannelError, Client, tls};
 use tokio::join;
 use tokio::time::timeout;
 
-use crate::diagnosis::why_silent;
-
-/// The result of the check of an endpoint.
-#[derive(Clone, Debug)]
-pub struct Probe {
-    pub endpoint: String,
-    pub status: Result<StatusResponse, ProbeError>,
-    pub software: Software,
-    /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
-    pub certificate_end_s: Option<i64>,
-    /// `None`: the server does not send its time.
-    pub clock: Option<ClockOffset>,
-}
-
-/// The program that has responded, with what it tells in addition to its status.
-#[derive(Clone, Debug, Default)]
-pub enum Software {
-    /// Or a proxy, which hides the program behind it.
-    #[default]
-    Etcd,
-    /// Holdfast, which has returned only its status, as release 0.1.0 does.
-    Unreported {
-        release: String,
-        is_starting: bool,
-    },
-    Holdfast(Box<MemberReport>),
-}
-
-impl Software {
-    pub fn is_holdfast(&self) -> bool {
-        !matches!(self, Software::Etcd)
-    }
-
-    pub fn is_unreported(&self) -> bool {
-        matches!(self, Software::Unreported { .. })
-    }
-
-    /// The release of Holdfast.
-    pub fn release(&self) -> Option<&str> {
-        match self {
-            Software::Etcd => None,
-            Software::Unreported { release, .. } => Some(release),
-            Software::Holdfast(report) => Some(&report.release),
-        }
-    }
-
-    /// Whether it serves no keys, because no majority has confirmed its start.
-    pub fn is_starting(&self) -> bool {
-        match self {
-            Software::Etcd => false,
-            Software::Unreported { is_starting, .. } => *is_starting,
-            Software::Holdfast(report) => report.is_starting,
-        }
-    }
-
-    pub fn report(&self) -> Option<&MemberReport> {
-        match self {
-            Software::Holdfast(report) => Some(report),
-            Software::Etcd | Software::Unreported { .. } => None,
-        }
-    }
-
-    /// `None`: it does not report that it follows etcd.
-    pub fn equality(&self) -> Option<Equality> {
-        self.report()?.etcd_equality.map(Equality::from)
-    }
-}
-
-/// Why there is no status from an endpoint.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum ProbeError {
-    #[error(transparent)]
-    Channel(#[from] ChannelError),
-    #[error(transparent)]
-    Call(CallError),
-    #[error("no response within {}", duration::format(*.0))]
-    TimedOut(Duration),
-    #[error("the server there belongs to another cluster")]
-    OtherCluster,
-    #[error("the member that responds there is {0}")]
-    OtherMember(String),
-    #[error("no response")]
-    NoResponse,
-    #[error("{}", .0.text())]
-    Vacant(Vacancy),
-    #[error("it runs, but knows no leader, and so cannot check the login")]
-    NoLeaderForLogin,
-    #[error("it runs, but the login has failed: {0}")]
-    Login(ConnectError),
-    #[error("it refuses the password, unlike another endpoint, so it may belong to another cluster")]
-    OtherPassword,
-}
-
-impl From<CallError> for ProbeError {
-    fn from(error: CallError) -> ProbeError {
-        match error {
-            CallError::Connection { why, .. } => ChannelError::Unreachable { why }.into(),
-            error => ProbeError::Call(error),
-        }
-    }
-}
-
-/// How far a server's clock is ahead of this machine's. The exact value is between the limits, which are more than a
-/// second apart: servers send their time in whole seconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClockOffset {
-    pub min_ms: i64,
-    pub max_ms: i64,
-}
-
-impl ClockOffset {
-    /// Reads the header `Date` of an HTTP response.
-    fn of(visit: &Visit) -> Option<ClockOffset> {
-        let date = visit.response.as_ref().ok()?.headers().get(http::header::DATE)?.to_str().ok()?;
-        let date_ms = DateTime::parse_from_rfc2822(date).ok()?.timestamp_millis();
-        // The server read its clock after the request was sent and before the response had arrived.
-        Some(ClockOffset {
-            min_ms: date_ms - visit.received_unix_ms,
-            max_ms: date_ms + 1000 - visit.sent_unix_ms,
-        })
-    }
-
-    /// The minimum difference between two clocks; 0 if they may be equal.
-    pub fn apart_ms(self, other: ClockOffset) -> i64 {
-        (self.min_ms - other.max_ms).max(other.min_ms - self.max_ms).max(0)
-    }
-}
+use super::diagnosis::why_silent;
+use crate::cluster::probe::{ClockOffset, Probe, ProbeError, Software};
 
 /// Checks an endpoint. This takes at most `within`, and a little longer if the reason for a failure has to be found.
 /// `client`: the user of the request.
@@ -156,7 +29,7 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
         // Some ports serve gRPC only, which is no fault.
         let visit = timeout(within, visit(&endpoint, tls.as_deref(), "/version")).await.ok()?.ok()?;
         let certificate = visit.certificate.as_ref().and_then(|der| Certificate::read(der).ok());
-        Some((certificate.map(|it| it.not_after().0), ClockOffset::of(&visit)))
+        Some((certificate.map(|it| it.not_after().0), clock_offset(&visit)))
     };
     let (answer, seen) = join!(ask(client, &endpoint, tls.clone(), within), seen);
     let (certificate_end_s, clock) = seen.unwrap_or_default();
@@ -217,6 +90,17 @@ async fn report_or_status(
     Ok((response.into_inner(), software))
 }
 
+/// Reads the header `Date` of an HTTP response.
+fn clock_offset(visit: &Visit) -> Option<ClockOffset> {
+    let date = visit.response.as_ref().ok()?.headers().get(http::header::DATE)?.to_str().ok()?;
+    let date_ms = DateTime::parse_from_rfc2822(date).ok()?.timestamp_millis();
+    // The server read its clock after the request was sent and before the response had arrived.
+    Some(ClockOffset {
+        min_ms: date_ms - visit.received_unix_ms,
+        max_ms: date_ms + 1000 - visit.sent_unix_ms,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,14 +115,12 @@ mod tests {
     fn clocks_are_apart_only_if_whole_seconds_and_response_times_do_not_explain_it() {
         // 1 800 000 000 s since 1970.
         let date = ("Date", "Fri, 15 Jan 2027 08:00:00 GMT");
-        let here =
-            ClockOffset::of(&visit(date, 1_800_000_000_700, 1_800_000_000_900)).expect("it has a date");
+        let here = clock_offset(&visit(date, 1_800_000_000_700, 1_800_000_000_900)).expect("it has a date");
         assert_eq!(here, ClockOffset { min_ms: -900, max_ms: 300 });
-        let ahead =
-            ClockOffset::of(&visit(date, 1_799_999_990_000, 1_799_999_990_050)).expect("it has a date");
+        let ahead = clock_offset(&visit(date, 1_799_999_990_000, 1_799_999_990_050)).expect("it has a date");
         assert_eq!(ahead, ClockOffset { min_ms: 9950, max_ms: 11_000 });
         assert_eq!((here.apart_ms(ahead), ahead.apart_ms(here), here.apart_ms(here)), (9650, 9650, 0));
-        assert_eq!(ClockOffset::of(&visit(("Server", "x"), 0, 0)), None);
-        assert_eq!(ClockOffset::of(&visit(("Date", "yesterday"), 0, 0)), None);
+        assert_eq!(clock_offset(&visit(("Server", "x"), 0, 0)), None);
+        assert_eq!(clock_offset(&visit(("Date", "yesterday"), 0, 0)), None);
     }
 }

@@ -17,12 +17,11 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::cluster::split::{self, Side};
+use super::Timeouts;
+use super::observer::Observer;
+use super::side::{ConnectedSide, warning};
+use crate::cluster::probe::ProbeError;
 use crate::exit::Exit;
-use crate::output::print_error_line;
-use crate::read::Timeouts;
-use crate::read::observer::Observer;
-use crate::read::probe::ProbeError;
 
 const TIMELINE: &str = "/holdfast.v1.Journal/Timeline";
 
@@ -134,13 +133,17 @@ impl Survey<'_> {
         incident(replies.iter().map(timeline).collect(), missing)
     }
 
-    /// Like `incident_of_cluster`, but in a split brain it reads all sides, and prints a warning. Two timelines may
+    /// Like `incident_of_cluster`, but in a split brain it reads all sides, and passes on a warning. Two timelines may
     /// then have one member id.
-    pub async fn incident(&self, request: &TimelineRequest) -> Result<Incident, IncidentError> {
+    pub async fn incident(
+        &self,
+        request: &TimelineRequest,
+        warn: fn(&str),
+    ) -> Result<Incident, IncidentError> {
         let (sides, of_cluster) =
             join!(split_sides(self.client, self.timeouts), self.incident_of_cluster(request));
         let Some(sides) = sides else { return of_cluster };
-        print_error_line(&split::warning(&sides, "The timelines of all of them are read."));
+        warn(&warning(&sides, "The timelines of all of them are read."));
 
         let mut timelines = Vec::new();
         let mut missing = Vec::new();
@@ -182,7 +185,7 @@ impl Survey<'_> {
 }
 
 /// The sides of a split brain. `None`: the endpoints have one history, as far as they respond.
-pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<Side>> {
+pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<ConnectedSide>> {
     let (sides, _) = Observer::new(client.unbounded(), timeouts).histories().await.ok()?;
     Some(sides).filter(|sides| sides.len() > 1)
 }
@@ -190,7 +193,7 @@ pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<Side
 /// The timelines of one side, and its members that have none. Errors: the user is not root.
 pub async fn timelines_of(
     client: &Client,
-    side: &Side,
+    side: &ConnectedSide,
     request: &TimelineRequest,
 ) -> Result<(Vec<Timeline>, Vec<Missing>), CallError> {
     let mut names: BTreeMap<u64, &str> = side.witnesses.iter().map(|it| (it.id(), "")).collect();
@@ -200,7 +203,7 @@ pub async fn timelines_of(
         let witnesses = side.witnesses.iter().filter(|it| it.id() == member);
         let witness = witnesses.max_by_key(|it| client.config().protection(&it.probe.endpoint))?;
         let sent_unix_ms = Utc::now().timestamp_millis();
-        let response = witness.call(TIMELINE, request).await;
+        let response = side.connections.call(witness, TIMELINE, request).await;
         let received_unix_ms = Utc::now().timestamp_millis();
         Some(response.map(|response| Reply { member, response, sent_unix_ms, received_unix_ms }))
     };

@@ -7,8 +7,8 @@ use holdfast_api::proto::holdfast::v1::{
 use crate::cluster::etcd_move::EtcdMove;
 use crate::cluster::findings;
 use crate::cluster::overview::Overview;
+use crate::cluster::probe::{ClockOffset, Probe, ProbeError, Software};
 use crate::output::{Lines, Printable as _, Style};
-use crate::read::probe::{ClockOffset, Probe, ProbeError, Software};
 use crate::screen::WIDTH;
 
 const NOW_S: i64 = 1_800_000_000;

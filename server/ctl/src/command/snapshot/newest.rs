@@ -7,12 +7,12 @@ use std::time::Duration;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
+use crate::cluster::probe::Probe;
 use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
 use crate::read::Timeouts;
 use crate::read::observer::Observer;
-use crate::read::probe::Probe;
 
 /// Prints what each endpoint has, and returns the best one. `path`: the file that its snapshot will replace.
 ///

@@ -21,7 +21,6 @@ use super::unread;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, print_error_line};
 use crate::undo::commit::{bytes_max, commit, is_too_large};
@@ -147,7 +146,7 @@ impl Target {
         // The checks below identify the side that stays without these endpoints.
         unread.iter().for_each(|it| print_error_line(&format!("Warning: cannot read {}", it.describe())));
 
-        sides.retain(Side::is_given);
+        sides.retain(|side| side.is_given());
         let [side] = &sides[..] else {
             return Err(Exit::arguments(format!(
                 "the endpoints belong to {} histories; name only those of the side that stays: {}",

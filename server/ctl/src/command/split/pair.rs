@@ -14,7 +14,6 @@ use super::stopped::{self, Directory};
 use super::unread::{self, Unread};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::cluster::split::Side;
 use crate::exit::Exit;
 
 pub enum Found {
@@ -49,10 +48,10 @@ pub async fn find(
 
     // A side that was only found in a list of members counts if the user has named no second one.
     if stopped.len() + sides.iter().filter(|side| side.is_given()).count() > 1 {
-        sides.retain(Side::is_given);
+        sides.retain(|side| side.is_given());
     }
     let descriptions =
-        sides.iter().map(Side::describe).chain(stopped.iter().map(|it| it.description.clone()));
+        sides.iter().map(|side| side.describe()).chain(stopped.iter().map(|it| it.description.clone()));
     match &descriptions.collect::<Vec<_>>()[..] {
         [only] => return Ok((Found::One(only.clone()), unread)),
         [_, _] => {}

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::log::Change;
 use super::source::{Progress, Source, Store};
 use super::unread::with_login_advice;
-use crate::cluster::split::Side;
 use crate::exit::Exit;
 use crate::read::history::follow;
+use crate::read::side::ConnectedSide;
 use crate::read::stamps::{self, StampReader};
 use crate::read::survey::timelines_of;
 use crate::screen::plain;
@@ -37,7 +37,7 @@ pub struct Running {
 }
 
 /// The side as a source. `client` has the user's settings.
-pub async fn source(side: &Side, client: &Client, timeout: Duration) -> Result<Source, Exit> {
+pub async fn source(side: &ConnectedSide, client: &Client, timeout: Duration) -> Result<Source, Exit> {
     let best = side.best(client);
     if !best.serves_keys() {
         return Err(Exit::error(format!(

@@ -3,12 +3,12 @@
 use holdfast_client::{CallError, Client};
 use holdfast_incident::words::printable;
 
-use crate::cluster::split::Side;
+use crate::cluster::probe::{Probe, ProbeError};
 use crate::exit::{Code, Exit};
 use crate::go::json::Object;
 use crate::read::Timeouts;
 use crate::read::observer::Observer;
-use crate::read::probe::{Probe, ProbeError};
+use crate::read::side::ConnectedSide;
 
 const LOGIN_ADVICE: &str =
     "for a side without a leader, use a certificate of root, or its data directories with holdfastutl";
@@ -41,7 +41,10 @@ impl Unread {
 
 /// The histories of the endpoints, and the named endpoints whose history is unknown.
 /// Errors: no endpoint lists the members.
-pub async fn histories(client: &Client, timeouts: Timeouts) -> Result<(Vec<Side>, Vec<Unread>), Exit> {
+pub async fn histories(
+    client: &Client,
+    timeouts: Timeouts,
+) -> Result<(Vec<ConnectedSide>, Vec<Unread>), Exit> {
     let (sides, silent) = Observer::new(client.clone(), timeouts).histories().await?;
     let given = &client.config().endpoints;
     Ok((sides, silent.into_iter().filter_map(|probe| Unread::of(probe, given)).collect()))

@@ -1,0 +1,90 @@
+//! Reads the timelines of the members, or else their metrics.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
+use holdfast_client::CallError;
+use holdfast_client::page::page;
+use holdfast_core::status::Status as Refusal;
+use holdfast_incident::{Entry, Timeline};
+use tokio::time::timeout;
+use tonic::Code;
+
+use super::connection::Connections;
+use crate::cluster::findings::is_denied;
+use crate::cluster::overview::{MemberView, Overview};
+use crate::cluster::past::{Counters, NoTimeline, Past, SILENCE_MS_MIN};
+use crate::cluster::split::Side;
+use crate::cluster::witness::Witness;
+
+/// `within`: the timeout of each request.
+pub async fn read(overview: &Overview, shown: &Side, connections: &Connections, within: Duration) -> Past {
+    let witness = |view: &MemberView| {
+        let own = shown.witnesses.iter().filter(|it| it.id() == view.member.id);
+        // Another endpoint may be a proxy for several members.
+        own.max_by_key(|it| {
+            (it.probe.software.is_holdfast(), view.member.client_ur_ls.contains(&it.probe.endpoint))
+        })
+    };
+    let witnesses: Vec<&Witness> = overview.members.iter().filter_map(witness).collect();
+    let mut past = Past::default();
+    for (witness, timeline) in
+        witnesses.iter().zip(join_all(witnesses.iter().map(|it| timeline(it, connections))).await)
+    {
+        match timeline {
+            Ok(Ok(entries)) => drop(past.timelines.insert(witness.id(), entries)),
+            Ok(Err(reason)) => drop(past.missing.insert(witness.id(), reason)),
+            Err(error) => drop(past.failed.insert(witness.id(), error)),
+        }
+    }
+    if !past.missing.is_empty() {
+        let each = witnesses
+            .iter()
+            .map(async |it| Some((it.id(), counters(it, connections, overview, within).await?)));
+        past.counters = join_all(each).await.into_iter().flatten().collect();
+    }
+    past
+}
+
+/// The entries of a member, or why it has none for this user. Errors: the request has failed for another reason.
+async fn timeline(
+    witness: &Witness,
+    connections: &Connections,
+) -> Result<Result<Vec<Entry>, NoTimeline>, CallError> {
+    if !witness.probe.software.is_holdfast() {
+        return Ok(Err(NoTimeline::NotKept));
+    }
+    let response: TimelineResponse =
+        match connections.call(witness, "/holdfast.v1.Journal/Timeline", &TimelineRequest::default()).await {
+            Ok(response) => response,
+            Err(error) if is_denied(&error) => return Ok(Err(NoTimeline::Denied)),
+            Err(error) if error.is(Refusal::NotSupportedForLearner) => return Ok(Err(NoTimeline::Learner)),
+            Err(CallError::Status { code: Code::Unimplemented | Code::FailedPrecondition, .. }) => {
+                return Ok(Err(NoTimeline::NotKept));
+            }
+            Err(error) => return Err(error),
+        };
+    if response.header.is_some_and(|header| header.member_id != witness.id()) {
+        return Ok(Err(NoTimeline::SeveralMembers));
+    }
+    let mut entries = Timeline::read(witness.id(), &response.entries, Some(0)).entries;
+    let now_ms = response.sent_unix_ms.clamp(0, i64::MAX / 4);
+    // A clock that was set back between two runs leaves entries in the future, whose age is unknown.
+    entries.retain(|entry| entry.at_ms <= now_ms + SILENCE_MS_MIN);
+    entries.iter_mut().for_each(|entry| entry.at_ms = (entry.at_ms - now_ms).min(0));
+    Ok(Ok(entries))
+}
+
+async fn counters(
+    witness: &Witness,
+    connections: &Connections,
+    overview: &Overview,
+    within: Duration,
+) -> Option<Counters> {
+    let tls = connections.to(witness).ok()?.client.tls();
+    let metrics =
+        timeout(within, page(&witness.probe.endpoint, tls.as_deref(), "/metrics")).await.ok()?.ok()?;
+    let ahead_ms = witness.probe.clock.map_or(0, |clock| clock.min_ms.midpoint(clock.max_ms));
+    Counters::parse(&metrics, overview.at_unix_ms + ahead_ms)
+}
