@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_api::equality::Equality;
 use holdfast_api::go::duration;
 
-use super::overview::{MemberView, Overview, Reading};
+use super::overview::{MemberReading, MemberView, Overview};
 use super::probe::Software;
 
 /// The earliest patch release of each minor version with which the move is tested.
@@ -23,7 +23,7 @@ pub struct EtcdMove<'a> {
 impl EtcdMove<'_> {
     pub fn of(overview: &Overview) -> Option<EtcdMove<'_>> {
         let mut all = EtcdMove { overview, etcd: Vec::new(), holdfast: Vec::new(), unreported: Vec::new() };
-        for (view, Reading { software, .. }) in overview.readings() {
+        for (view, MemberReading { software, .. }) in overview.readings() {
             match software {
                 Software::Etcd => all.etcd.push(view),
                 Software::Unreported { .. } => all.unreported.push(view),

@@ -30,7 +30,7 @@ pub struct Overview {
 #[derive(Clone, Debug)]
 pub struct MemberView {
     pub member: pb::Member,
-    pub reading: Result<Reading, Silence>,
+    pub reading: Result<MemberReading, Silence>,
 }
 
 /// Why none of a member's client URLs has led to it.
@@ -43,7 +43,7 @@ pub enum Silence {
 
 /// What was read from a member that responds.
 #[derive(Clone, Debug)]
-pub struct Reading {
+pub struct MemberReading {
     pub endpoint: String,
     pub status: pb::StatusResponse,
     pub software: Software,
@@ -78,7 +78,7 @@ impl Overview {
             member: member.clone(),
             reading: probes
                 .iter()
-                .filter_map(|probe| Reading::of(member, probe, newest, at_unix_ms))
+                .filter_map(|probe| MemberReading::of(member, probe, newest, at_unix_ms))
                 // A proxy hides which server responds.
                 .min_by_key(|reading| !reading.software.is_holdfast())
                 .ok_or_else(|| silence(member, &list.members, probes)),
@@ -103,7 +103,7 @@ impl Overview {
     }
 
     /// The members that respond.
-    pub fn readings(&self) -> impl Iterator<Item = (&MemberView, &Reading)> {
+    pub fn readings(&self) -> impl Iterator<Item = (&MemberView, &MemberReading)> {
         self.members.iter().filter_map(|view| Some((view, view.reading.as_ref().ok()?)))
     }
 
@@ -130,16 +130,16 @@ impl MemberView {
     }
 }
 
-impl Reading {
+impl MemberReading {
     /// The bytes that count against the quota. etcd counts its whole file, until it is defragmented.
     pub fn quota_used_bytes(&self) -> i64 {
         if self.software.is_holdfast() { self.status.db_size_in_use } else { self.status.db_size }
     }
 
     /// `None`: the member has not responded at this endpoint. `newest`: the last committed entry that any member knows.
-    fn of(member: &pb::Member, probe: &Probe, newest: u64, at_unix_ms: i64) -> Option<Reading> {
+    fn of(member: &pb::Member, probe: &Probe, newest: u64, at_unix_ms: i64) -> Option<MemberReading> {
         let status = probe.status.as_ref().ok().filter(|_| id_of(probe) == Some(member.id))?.clone();
-        Some(Reading {
+        Some(MemberReading {
             endpoint: probe.endpoint.clone(),
             software: probe.software.clone(),
             // Releases before 3.4 do not report the applied entry.

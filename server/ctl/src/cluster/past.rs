@@ -37,14 +37,14 @@ pub struct Past {
     /// They are read only if a timeline is missing.
     pub counters: BTreeMap<u64, Counters>,
     /// The members without a timeline, with the reason.
-    pub missing: BTreeMap<u64, NoTimeline>,
+    pub missing: BTreeMap<u64, TimelineLack>,
     /// The members that should have returned a timeline, with the error.
     pub failed: BTreeMap<u64, CallError>,
 }
 
 /// Why a member has no timeline for this user.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub enum NoTimeline {
+pub enum TimelineLack {
     #[error("its server has no timeline")]
     NotKept,
     #[error("only root may read its timeline")]

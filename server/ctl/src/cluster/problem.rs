@@ -8,7 +8,7 @@ use holdfast_api::proto::holdfast::v1::{CertificateEnd, MemberReport, Vacancy, m
 use holdfast_api::server_info::NOT_SERVING;
 use holdfast_core::status::Status as Refusal;
 
-use super::overview::{DAY_SECONDS, MemberView, Overview, Reading, Silence, alarm};
+use super::overview::{DAY_SECONDS, MemberReading, MemberView, Overview, Silence, alarm};
 use super::probe::{ClockOffset, ProbeError};
 use crate::go::humanize;
 use crate::screen::plain;
@@ -184,7 +184,7 @@ fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
     Problem { kind: "alarm", member_id, text }
 }
 
-fn cut_off(overview: &Overview, reading: &Reading) -> Option<String> {
+fn cut_off(overview: &Overview, reading: &MemberReading) -> Option<String> {
     let is_cut_off = overview.leader != 0 && reading.status.leader == 0;
     let is_explained = reading.software.report().is_some_and(|it| it.verdict.is_some());
     (is_cut_off && !is_explained).then(|| {
@@ -217,7 +217,7 @@ fn described(report: &MemberReport) -> Vec<(&'static str, String)> {
 }
 
 /// The errors in the status of a server without a report, except for those that etcd defines.
-fn other_errors(reading: &Reading) -> Option<String> {
+fn other_errors(reading: &MemberReading) -> Option<String> {
     if reading.software.report().is_some() {
         return None;
     }
@@ -229,11 +229,11 @@ fn other_errors(reading: &Reading) -> Option<String> {
 }
 
 /// The used part of the quota in percent. `None`: the member does not report its quota, or has none.
-pub fn quota_percent(reading: &Reading) -> Option<i64> {
+pub fn quota_percent(reading: &MemberReading) -> Option<i64> {
     reading.quota_used_bytes().saturating_mul(100).checked_div(reading.status.db_size_quota)
 }
 
-fn quota(overview: &Overview, member_id: u64, reading: &Reading) -> Option<String> {
+fn quota(overview: &Overview, member_id: u64, reading: &MemberReading) -> Option<String> {
     let percent = quota_percent(reading).filter(|percent| *percent > QUOTA_PERCENT_MAX)?;
     if overview.alarms.contains(&(member_id, "NOSPACE".to_owned())) {
         return None;
@@ -248,7 +248,7 @@ fn quota(overview: &Overview, member_id: u64, reading: &Reading) -> Option<Strin
     ))
 }
 
-fn memory_shortage(reading: &Reading) -> Option<String> {
+fn memory_shortage(reading: &MemberReading) -> Option<String> {
     let shortage = reading.software.report()?.memory_shortage.as_ref()?;
     let advice = match shortage.share() {
         Share::Clients => {
@@ -262,7 +262,7 @@ fn memory_shortage(reading: &Reading) -> Option<String> {
     Some(format!("uses {}. When that is full, {advice}", plain(shortage.detail.as_bytes())))
 }
 
-fn lag(reading: &Reading) -> Option<String> {
+fn lag(reading: &MemberReading) -> Option<String> {
     (reading.lag > LAG_MAX).then(|| {
         format!(
             "lags by {} entries of the log. Its disk or network is slower than the others', or it has just started.",
@@ -271,13 +271,13 @@ fn lag(reading: &Reading) -> Option<String> {
     })
 }
 
-fn certificate(reading: &Reading) -> Option<String> {
+fn certificate(reading: &MemberReading) -> Option<String> {
     let days = reading.certificate_days.filter(|days| *days < CERTIFICATE_DAYS_MIN)?;
     Some(format!("has a certificate that {}", expiry(days, "Clients")))
 }
 
 /// The certificates that a connection to the client port does not show, such as those of peers and of authorities.
-fn expiring_files(overview: &Overview, reading: &Reading) -> Vec<String> {
+fn expiring_files(overview: &Overview, reading: &MemberReading) -> Vec<String> {
     let mut all = Vec::new();
     for CertificateEnd { flag, end_unix_s } in
         reading.software.report().iter().flat_map(|it| &it.certificates)

@@ -7,7 +7,7 @@ use holdfast_incident::words::printable;
 
 use super::findings::Findings;
 use super::overview::Overview;
-use super::past::{NoTimeline, Past};
+use super::past::{Past, TimelineLack};
 use super::problem::Problem;
 
 const NEEDLESS_ELECTIONS: &str = "A member may start an election while the leader works";
@@ -64,7 +64,7 @@ pub fn compare(overview: &Overview, past: &Past) -> Findings {
         );
         (values.len() > 1).then_some(Problem { kind: "settings", member_id: 0, text })
     };
-    let unknown = |(id, reason): (&u64, &NoTimeline)| {
+    let unknown = |(id, reason): (&u64, &TimelineLack)| {
         format!("The settings of {} were not compared, because {reason}.", overview.name_of(*id))
     };
     let are_others_known = !past.timelines.is_empty();

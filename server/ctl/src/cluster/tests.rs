@@ -13,7 +13,7 @@ use holdfast_incident::{Entry, Event};
 use super::findings::{self, Findings};
 use super::hashes::{Round, Rounds};
 use super::overview::Overview;
-use super::past::{Counters, NoTimeline, Past};
+use super::past::{Counters, Past, TimelineLack};
 use super::probe::{Probe, Software};
 use super::settings;
 use super::split::{self, Look, Side};
@@ -293,7 +293,7 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
         };
         let mut past = Past::default();
         past.counters = (1..).zip(uptimes_s).map(counters).collect();
-        past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, NoTimeline::NotKept)));
+        past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, TimelineLack::NotKept)));
         let findings = past.findings(&overview);
         assert_eq!((findings.problems.len(), findings.unchecked.len()), expected, "{case}: {findings:?}");
     }

@@ -21,7 +21,7 @@ use std::path::Path;
 use holdfast_client::Client;
 
 use self::pair::{Found, Pair};
-use self::report::{NoSplit, Report};
+use self::report::{NoSplit, SplitReport};
 pub use self::stopped::Directory;
 use self::unread::{Unread, with_login_advice};
 use crate::cli::globals;
@@ -112,7 +112,7 @@ pub async fn explain(
     if let Some(description) = pair.one_history() {
         return no_split(description);
     }
-    printer.print(&Report::read(&pair, &unread, limit).await)
+    printer.print(&SplitReport::read(&pair, &unread, limit).await)
 }
 
 /// Runs `split save`.

@@ -7,7 +7,7 @@ use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
 use crate::read::top::client_use::ClientUse;
 use crate::read::top::prefixes::{Row, Usage};
-use crate::read::top::{Changes, Report, Top};
+use crate::read::top::{Changes, Top, TopReport};
 use crate::screen::{Columns, list_item, plain};
 
 const PREFIX_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS"];
@@ -129,7 +129,7 @@ pub(super) fn write_screen(tables: impl IntoIterator<Item = Columns>, notes: &[S
     notes.iter().for_each(|note| out.raw(list_item(note)));
 }
 
-impl Report {
+impl TopReport {
     pub(crate) fn tables(&self) -> Vec<Columns> {
         let mut tables = self.top.tables();
         let of_rows = self.top.rows.iter().map(|row| self.history.of_row(row, &self.top.rows));
@@ -149,7 +149,7 @@ impl Report {
     }
 }
 
-impl Printable for Report {
+impl Printable for TopReport {
     fn simple(&self, out: &mut Lines) {
         write_screen(self.tables(), &self.notes(), out);
     }

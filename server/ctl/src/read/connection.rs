@@ -23,7 +23,7 @@ const READ_ATTEMPTS: usize = 3;
 
 /// A connection to each witness that has accepted one, by its endpoint.
 #[derive(Clone, Default)]
-pub struct Connections(BTreeMap<String, Connection>);
+pub struct WitnessConnections(BTreeMap<String, Connection>);
 
 /// A connection to one endpoint, with a client whose credentials it accepts.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub struct Connection {
     timeouts: Timeouts,
 }
 
-impl Connections {
+impl WitnessConnections {
     /// Requests the status and the member list of each endpoint, as its client. `given`: those that the user has named.
     /// Errors: an endpoint has returned no status.
     pub async fn find(

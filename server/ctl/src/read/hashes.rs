@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use futures_util::future::join_all;
 use holdfast_api::proto::etcdserverpb as pb;
 
-use super::connection::Connections;
+use super::connection::WitnessConnections;
 use crate::cluster::findings::Findings;
 use crate::cluster::hashes::{Round, Rounds, select};
 use crate::cluster::overview::Overview;
@@ -16,7 +16,7 @@ use crate::cluster::witness::Witness;
 pub async fn compare(
     overview: &Overview,
     shown: &Side,
-    connections: &Connections,
+    connections: &WitnessConnections,
     bytes_max: i64,
 ) -> Findings {
     let mut findings = Findings::default();
@@ -41,7 +41,7 @@ pub async fn compare(
 }
 
 /// Waits until the members have applied all that is committed. Returns a revision that all of them have.
-async fn catch_up(witnesses: &[&Witness], connections: &Connections) -> i64 {
+async fn catch_up(witnesses: &[&Witness], connections: &WitnessConnections) -> i64 {
     let revision = async |witness: &&Witness| {
         let (_, read) = connections.to(witness).ok()?.read().await.ok()?;
         Some(read.status?.header?.revision)

@@ -10,7 +10,7 @@ use holdfast_client::{CallError, Client};
 use tokio::join;
 use tokio::time::Instant;
 
-use super::connection::{Connections, has_password};
+use super::connection::{WitnessConnections, has_password};
 use super::side::ConnectedSide;
 use super::{Timeouts, hashes, past};
 use crate::cluster::findings::{self, Examination, Findings};
@@ -92,7 +92,12 @@ impl Observer {
         Ok(Examination::new(overview, &look, &past, of_data, &self.client.config().endpoints))
     }
 
-    async fn compare(&mut self, overview: &Overview, shown: &Side, connections: &Connections) -> Findings {
+    async fn compare(
+        &mut self,
+        overview: &Overview,
+        shown: &Side,
+        connections: &WitnessConnections,
+    ) -> Findings {
         let members = shown.witnesses.iter().filter(|it| it.confirmed().is_some()).map(Witness::id).collect();
         let is_valid = |last: &&Comparison| last.members == members && Instant::now() < last.valid_until;
         if let Some(last) = self.comparison.as_ref().filter(is_valid) {
@@ -120,7 +125,7 @@ impl Observer {
         loop {
             looks_left -= 1;
             let given = &self.client.config().endpoints;
-            let mut connections = Connections::default();
+            let mut connections = WitnessConnections::default();
             let found =
                 connections.find(given.iter().map(|it| (it, &self.client)), given, self.timeouts).await;
             let probe_of = |found: &Result<Witness, Box<Probe>>| match found {
@@ -143,7 +148,7 @@ impl Observer {
     }
 
     /// Like `settled_look`, and remembers the cluster for the next check.
-    async fn look(&mut self) -> Result<(Look, Connections), ObserveError> {
+    async fn look(&mut self) -> Result<(Look, WitnessConnections), ObserveError> {
         let (look, connections) = self.settled_look().await?;
         let advertised = self.advertised(look.shown.members());
         self.endpoints = self.client.config().endpoints.iter().cloned().chain(advertised).collect();
@@ -153,7 +158,7 @@ impl Observer {
     }
 
     /// Errors: no endpoint lists the members.
-    async fn settled_look(&self) -> Result<(Look, Connections), ObserveError> {
+    async fn settled_look(&self) -> Result<(Look, WitnessConnections), ObserveError> {
         if self.cluster_id.is_some() && has_password(&self.client) {
             // A call renews the token if it has expired since the last check. The probes report any failure.
             self.client
@@ -166,7 +171,7 @@ impl Observer {
         let mut looks_left = LOOKS_MAX;
         loop {
             looks_left -= 1;
-            let mut connections = Connections::default();
+            let mut connections = WitnessConnections::default();
             let (mut witnesses, silent) = self.find(&mut connections).await;
             if witnesses.iter().all(|it| it.members.is_none()) {
                 // The client waits for a server that is starting, and has the error for one that refuses the user.
@@ -195,7 +200,7 @@ impl Observer {
     }
 
     /// Queries the known endpoints, and those of the members that they list. Returns those that respond, and the rest.
-    async fn find(&self, connections: &mut Connections) -> (Vec<Witness>, Vec<Probe>) {
+    async fn find(&self, connections: &mut WitnessConnections) -> (Vec<Witness>, Vec<Probe>) {
         let given = &self.client.config().endpoints;
         let mut witnesses: Vec<Witness> = Vec::new();
         let mut silent = Vec::new();

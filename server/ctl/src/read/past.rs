@@ -11,15 +11,20 @@ use holdfast_incident::{Entry, Timeline};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::connection::Connections;
+use super::connection::WitnessConnections;
 use crate::cluster::findings::is_denied;
 use crate::cluster::overview::{MemberView, Overview};
-use crate::cluster::past::{Counters, NoTimeline, Past, SILENCE_MS_MIN};
+use crate::cluster::past::{Counters, Past, SILENCE_MS_MIN, TimelineLack};
 use crate::cluster::split::Side;
 use crate::cluster::witness::Witness;
 
 /// `within`: the timeout of each request.
-pub async fn read(overview: &Overview, shown: &Side, connections: &Connections, within: Duration) -> Past {
+pub async fn read(
+    overview: &Overview,
+    shown: &Side,
+    connections: &WitnessConnections,
+    within: Duration,
+) -> Past {
     let witness = |view: &MemberView| {
         let own = shown.witnesses.iter().filter(|it| it.id() == view.member.id);
         // Another endpoint may be a proxy for several members.
@@ -50,23 +55,23 @@ pub async fn read(overview: &Overview, shown: &Side, connections: &Connections, 
 /// The entries of a member, or why it has none for this user. Errors: the request has failed for another reason.
 async fn timeline(
     witness: &Witness,
-    connections: &Connections,
-) -> Result<Result<Vec<Entry>, NoTimeline>, CallError> {
+    connections: &WitnessConnections,
+) -> Result<Result<Vec<Entry>, TimelineLack>, CallError> {
     if !witness.probe.software.is_holdfast() {
-        return Ok(Err(NoTimeline::NotKept));
+        return Ok(Err(TimelineLack::NotKept));
     }
     let response: TimelineResponse =
         match connections.call(witness, "/holdfast.v1.Journal/Timeline", &TimelineRequest::default()).await {
             Ok(response) => response,
-            Err(error) if is_denied(&error) => return Ok(Err(NoTimeline::Denied)),
-            Err(error) if error.is(Refusal::NotSupportedForLearner) => return Ok(Err(NoTimeline::Learner)),
+            Err(error) if is_denied(&error) => return Ok(Err(TimelineLack::Denied)),
+            Err(error) if error.is(Refusal::NotSupportedForLearner) => return Ok(Err(TimelineLack::Learner)),
             Err(CallError::Status { code: Code::Unimplemented | Code::FailedPrecondition, .. }) => {
-                return Ok(Err(NoTimeline::NotKept));
+                return Ok(Err(TimelineLack::NotKept));
             }
             Err(error) => return Err(error),
         };
     if response.header.is_some_and(|header| header.member_id != witness.id()) {
-        return Ok(Err(NoTimeline::SeveralMembers));
+        return Ok(Err(TimelineLack::SeveralMembers));
     }
     let mut entries = Timeline::read(witness.id(), &response.entries, Some(0)).entries;
     let now_ms = response.sent_unix_ms.clamp(0, i64::MAX / 4);
@@ -78,7 +83,7 @@ async fn timeline(
 
 async fn counters(
     witness: &Witness,
-    connections: &Connections,
+    connections: &WitnessConnections,
     overview: &Overview,
     within: Duration,
 ) -> Option<Counters> {

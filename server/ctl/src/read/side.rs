@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use holdfast_client::Client;
 
-use super::connection::{Connections, has_password};
+use super::connection::{WitnessConnections, has_password};
 use crate::cluster::split::Side;
 use crate::cluster::witness::Witness;
 use crate::exit::{Exit, bad_connection};
@@ -12,7 +12,7 @@ use crate::screen::plain;
 
 pub struct ConnectedSide {
     pub(super) side: Side,
-    pub(super) connections: Connections,
+    pub(super) connections: WitnessConnections,
 }
 
 impl Deref for ConnectedSide {

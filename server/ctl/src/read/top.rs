@@ -38,7 +38,7 @@ pub struct Top {
 }
 
 /// All that the command shows.
-pub struct Report {
+pub struct TopReport {
     pub top: Top,
     /// The values that the changes in `Top::changes` have replaced, in `Usage::bytes`.
     pub history: Prefixes,
@@ -59,7 +59,7 @@ pub async fn read(
     prefix: Vec<u8>,
     timeout: Duration,
     count_max: usize,
-) -> Result<Report, CallError> {
+) -> Result<TopReport, CallError> {
     let live = Live::read(client, overview, &prefix, timeout, count_max).await;
     let members = member_clients(client, overview).await;
     let mut prefixes = Prefixes::default();
@@ -92,7 +92,7 @@ pub async fn read(
         missing: missing(overview, members),
     };
     top.clients.truncate(count_max);
-    Ok(Report { top, history, live })
+    Ok(TopReport { top, history, live })
 }
 
 /// The reports of all members that respond, with their names.

@@ -4,13 +4,13 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use holdfast_api::clock::time_text;
 use holdfast_archive::catalog::{Catalog, Generation};
 use holdfast_archive::link::Moment;
 use holdfast_archive::objects::{Fault, Objects, ReadError};
 use holdfast_archive::spans::Spans;
 use holdfast_ctl::archive::Archive;
 use holdfast_ctl::archive::moment::read_catalog;
-use holdfast_ctl::command::journal::time_text;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
@@ -19,10 +19,10 @@ use serde_json::{Value, json};
 /// How long the command may take before a first answer is printed.
 const FIRST_ANSWER_AFTER: Duration = Duration::from_secs(1);
 
-struct Status(Vec<Report>);
+struct Status(Vec<GenerationStatus>);
 
 /// What was found in a generation.
-struct Report {
+struct GenerationStatus {
     number: u32,
     cluster_id: u64,
     base_count: usize,
@@ -84,7 +84,7 @@ impl Status {
                     .damage
                     .retain(|damage| damage.fault == Fault::Altered || !later.is_given_up(damage.name));
             }
-            reports.push(Report::new(generation, &spans));
+            reports.push(GenerationStatus::new(generation, &spans));
         }
         Ok(Status(reports))
     }
@@ -92,7 +92,9 @@ impl Status {
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Report { number, cluster_id, base_count, checked, periods, ambiguous_times, .. } in &self.0 {
+        for GenerationStatus { number, cluster_id, base_count, checked, periods, ambiguous_times, .. } in
+            &self.0
+        {
             let checked = checked.as_deref().unwrap_or("none");
             write!(f, "Generation {number}, of cluster {cluster_id:x}. ")?;
             writeln!(f, "Bases: {base_count}. Last passed check: {checked}.")?;
@@ -108,8 +110,8 @@ impl fmt::Display for Status {
     }
 }
 
-impl Report {
-    fn new(generation: &Generation, Spans { spans, damage }: &Spans) -> Report {
+impl GenerationStatus {
+    fn new(generation: &Generation, Spans { spans, damage }: &Spans) -> GenerationStatus {
         let mut periods = Vec::new();
         let mut last = None;
         for span in spans {
@@ -123,7 +125,7 @@ impl Report {
             format!("the deltas of generation {number} after {checked} do not lead to the next base")
         });
         let summary = generation.head.clone().unwrap_or_default().summary;
-        Report {
+        GenerationStatus {
             number,
             cluster_id: summary.cluster_id,
             base_count: generation.bases.len(),
@@ -162,7 +164,7 @@ impl Printable for Status {
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
-        Ok(json!({ "generations": Value::from_iter(self.0.iter().map(Report::json)) }).to_string())
+        Ok(json!({ "generations": Value::from_iter(self.0.iter().map(GenerationStatus::json)) }).to_string())
     }
 
     fn table(&self) -> Result<Table, Unsupported> {

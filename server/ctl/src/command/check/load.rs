@@ -8,7 +8,7 @@ use tokio::sync::{Mutex as Turn, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::report::Report;
+use super::report::CallStatistics;
 
 /// The keys and values to put.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ impl Puts {
 /// Clients that make the puts.
 pub struct Load {
     requests: mpsc::Sender<pb::PutRequest>,
-    report: Arc<Mutex<Report>>,
+    report: Arc<Mutex<CallStatistics>>,
     workers: JoinSet<()>,
 }
 
@@ -41,7 +41,7 @@ impl Load {
     pub fn start(clients: &[Client]) -> Load {
         let (requests, queue) = mpsc::channel::<pb::PutRequest>(clients.len());
         let queue = Arc::new(Turn::new(queue));
-        let report = Arc::new(Mutex::new(Report::default()));
+        let report = Arc::new(Mutex::new(CallStatistics::default()));
         let mut workers = JoinSet::new();
         for client in clients {
             let client = client.clone();
@@ -65,7 +65,7 @@ impl Load {
     }
 
     /// Waits for the calls in progress. Returns the results.
-    pub async fn finish(self) -> Report {
+    pub async fn finish(self) -> CallStatistics {
         drop(self.requests);
         self.workers.join_all().await;
         std::mem::take(&mut *self.report.lock().expect("no panic while it is held"))

@@ -6,7 +6,7 @@ use holdfast_client::Client;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::load::{Load, Puts};
-use super::report::Report;
+use super::report::CallStatistics;
 use super::{AUTO_COMPACT, AUTO_DEFRAG, LOAD, check_no_keys, compact, defragment, delete_keys, load};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
@@ -77,7 +77,12 @@ async fn perf(parsed: &ParsedArgs) -> CommandResult {
 }
 
 /// Makes puts for `DURATION_S` seconds, or until a signal arrives.
-async fn run(clients: &[Client], puts: &Puts, rate: u32, signals: &mut Signals) -> (Report, Duration) {
+async fn run(
+    clients: &[Client],
+    puts: &Puts,
+    rate: u32,
+    signals: &mut Signals,
+) -> (CallStatistics, Duration) {
     let load = Load::start(clients);
     let began = Instant::now();
     let mut ticks = interval(Duration::from_secs(1) / rate);
@@ -99,7 +104,7 @@ async fn run(clients: &[Client], puts: &Puts, rate: u32, signals: &mut Signals) 
     (load.finish().await, began.elapsed())
 }
 
-fn check(report: &Report, took: Duration, rate: u32) -> CommandResult {
+fn check(report: &CallStatistics, took: Duration, rate: u32) -> CommandResult {
     let mut passed = true;
     let mut verdict = |passes: bool, good: String, bad: String| {
         passed &= passes;

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Debug, Default)]
-pub struct Report {
+pub struct CallStatistics {
     took_s: Vec<f64>,
     /// The text of each error, with its number of occurrences.
     pub failures: BTreeMap<String, u64>,
 }
 
-impl Report {
+impl CallStatistics {
     pub fn add(&mut self, took: Duration, failure: Option<String>) {
         match failure {
             Some(text) => *self.failures.entry(text).or_default() += 1,
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn calls_are_summed_up() {
-        let mut report = Report::default();
+        let mut report = CallStatistics::default();
         for ms in [100, 200, 300] {
             report.add(Duration::from_millis(ms), None);
         }
@@ -55,6 +55,6 @@ mod tests {
         assert!((report.slowest_s() - 0.3).abs() < 1e-9);
         assert!((report.deviation_s() - 0.081_649_658).abs() < 1e-6);
         assert_eq!(report.failures["no"], 1);
-        assert!(Report::default().deviation_s().abs() < f64::EPSILON);
+        assert!(CallStatistics::default().deviation_s().abs() < f64::EPSILON);
     }
 }

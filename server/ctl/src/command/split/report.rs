@@ -28,7 +28,7 @@ pub struct NoSplit<'a> {
     pub unread: &'a [Unread],
 }
 
-pub struct Report<'a> {
+pub struct SplitReport<'a> {
     pair: &'a Pair,
     unread: &'a [Unread],
     /// The number of entries that each list shows.
@@ -81,9 +81,9 @@ fn with_unread(object: Object, unread: &[Unread]) -> Object {
     object.raw("unread_endpoints", list(unread.iter().map(Unread::json)))
 }
 
-impl<'a> Report<'a> {
+impl<'a> SplitReport<'a> {
     /// Reads the stamps of what is shown, and the users and roles.
-    pub async fn read(pair: &'a Pair, unread: &'a [Unread], limit: usize) -> Report<'a> {
+    pub async fn read(pair: &'a Pair, unread: &'a [Unread], limit: usize) -> SplitReport<'a> {
         let comparison = &pair.comparison;
         let writes = [0, 1].map(|side| -> Vec<&Change> {
             let known = pair.logs[side].after(comparison.shared_revision);
@@ -117,7 +117,7 @@ impl<'a> Report<'a> {
             doubts.push(doubt);
             Vec::new()
         });
-        Report { pair, unread, limit, writes, conflicts, stamps, accounts, doubts }
+        SplitReport { pair, unread, limit, writes, conflicts, stamps, accounts, doubts }
     }
 
     fn sentences(&self) -> Vec<String> {
@@ -199,7 +199,7 @@ impl<'a> Report<'a> {
     }
 }
 
-impl Printable for Report<'_> {
+impl Printable for SplitReport<'_> {
     fn simple(&self, out: &mut Lines) {
         self.sentences().iter().for_each(|sentence| out.line(paragraph(sentence)));
         for (letter, source) in LETTERS.iter().zip(&self.pair.sources) {
