@@ -37,7 +37,27 @@ const FRAME_TYPE_AT: usize = 3;
 const SETTINGS: u8 = 4;
 
 /// Whether the server on the newest connection speaks HTTP/2. `None`: it has sent nothing yet.
-type HandshakeResult = Option<Result<(), String>>;
+type HandshakeResult = Option<Result<(), Http2Error>>;
+
+/// Why there is no connection over HTTP/2.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Http2Error {
+    /// The cause is a text, because several calls may wait for one connection.
+    #[error("{cause}")]
+    Transport { cause: String },
+    #[error("connection closed")]
+    Closed,
+    #[error("who listens there does not speak HTTP/2")]
+    OtherProtocol,
+    #[error("the server sends nothing")]
+    Silent,
+}
+
+impl Http2Error {
+    pub(crate) fn transport(error: &tonic::transport::Error) -> Http2Error {
+        Http2Error::Transport { cause: innermost(error) }
+    }
+}
 
 /// Connects to one endpoint, whatever address tonic passes.
 #[derive(Clone)]
@@ -51,12 +71,7 @@ pub struct Connector {
 
 impl Connector {
     /// Uses TLS if the endpoint requires it, or if it leaves the choice to the flags and they enable it.
-    pub fn new(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Result<Connector, String> {
-        Ok(Connector::to(endpoint, configured))
-    }
-
-    /// Like `new`, which never fails, without the `Result` of its public signature.
-    pub(crate) fn to(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Connector {
+    pub fn new(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Connector {
         let tls = match endpoint.security {
             Security::Plain => None,
             Security::AsConfigured => configured,
@@ -95,7 +110,7 @@ impl Connector {
             }
         };
         let Some(tls) = &self.tls else { return Ok((stream, None)) };
-        let name = tls.server_name(&self.endpoint.server_name).map_err(io::Error::other)?;
+        let name = tls.server_name(&self.endpoint.server_name)?;
         let connector = TlsConnector::from(Arc::clone(&tls.rustls));
         let failed = |kind, why: &str| io::Error::new(kind, format!("tls {address}: {why}"));
         match timeout(CONNECT_WITHIN, with_explained_errors(connector.connect(name, stream))).await {
@@ -112,10 +127,10 @@ impl Connector {
     /// Opens a channel for calls that are not repeated.
     ///
     /// Errors: why the endpoint cannot be reached, or that it does not speak HTTP/2.
-    pub async fn channel(&self) -> Result<Channel, String> {
+    pub async fn channel(&self) -> Result<Channel, Http2Error> {
         let transport = Transport::from_static("http://localhost").origin(self.origin());
         let channel = transport.connect_with_connector(self.clone()).await;
-        let channel = channel.map_err(|error| innermost(&error))?;
+        let channel = channel.map_err(|error| Http2Error::transport(&error))?;
         self.wait_for_http2().await?;
         Ok(channel)
     }
@@ -124,7 +139,7 @@ impl Connector {
     /// to a load balancer without a server, or to a server that is about to refuse the client's certificate.
     ///
     /// Errors: the connection was closed, or the other side does not speak HTTP/2.
-    pub async fn wait_for_http2(&self) -> Result<(), String> {
+    pub async fn wait_for_http2(&self) -> Result<(), Http2Error> {
         let mut handshake = self.handshake.subscribe();
         let result = handshake.wait_for(Option::is_some).await.expect("the sender is ours");
         result.clone().expect("waited for")
@@ -140,7 +155,7 @@ pub struct CheckedStream {
 }
 
 impl CheckedStream {
-    fn report(&mut self, result: Result<(), String>) {
+    fn report(&mut self, result: Result<(), Http2Error>) {
         if let Some(handshake) = self.handshake.take() {
             handshake.send_replace(Some(result));
         }
@@ -148,18 +163,18 @@ impl CheckedStream {
 
     fn check(&mut self, read: &io::Result<()>, bytes: &[u8]) {
         match (read, bytes.get(FRAME_TYPE_AT.saturating_sub(self.seen))) {
-            (Err(error), _) => self.report(Err(error_text(error))),
-            (Ok(()), None) if bytes.is_empty() => self.report(Err("connection closed".to_owned())),
+            (Err(error), _) => self.report(Err(Http2Error::Transport { cause: error_text(error) })),
+            (Ok(()), None) if bytes.is_empty() => self.report(Err(Http2Error::Closed)),
             (Ok(()), None) => self.seen += bytes.len(),
             (Ok(()), Some(&SETTINGS)) => self.report(Ok(())),
-            (Ok(()), Some(_)) => self.report(Err("who listens there does not speak HTTP/2".to_owned())),
+            (Ok(()), Some(_)) => self.report(Err(Http2Error::OtherProtocol)),
         }
     }
 }
 
 impl Drop for CheckedStream {
     fn drop(&mut self) {
-        self.report(Err("connection closed".to_owned()));
+        self.report(Err(Http2Error::Closed));
     }
 }
 

@@ -9,14 +9,24 @@ mod srv;
 use rand::Rng;
 use tokio::join;
 
-use self::resolv_conf::ResolvConf;
+use self::resolv_conf::{ReadError, ResolvConf};
 pub use self::srv::Failure;
+
+/// Why a domain has no SRV records for a service.
+#[derive(Debug, thiserror::Error)]
+pub enum SrvLookupError {
+    #[error(transparent)]
+    Settings(#[from] ReadError),
+    /// With the errors of the queries for the service with and without TLS.
+    #[error("dns lookup errors: {secure} and {plain}")]
+    NoRecords { secure: String, plain: String },
+}
 
 /// Returns the endpoints in the records: those with TLS as `https://host.:port`, then the others as
 /// `http://host.:port`.
 ///
 /// Errors: both queries have failed.
-pub async fn endpoints(domain: &str, suffix: &str) -> Result<Vec<String>, String> {
+pub async fn endpoints(domain: &str, suffix: &str) -> Result<Vec<String>, SrvLookupError> {
     let found = services(domain, "etcd-client", suffix).await?.merged()?;
     Ok(found.iter().map(|(scheme, record)| format!("{scheme}://{}:{}", record.target, record.port)).collect())
 }
@@ -62,9 +72,9 @@ pub struct Services {
 
 impl Services {
     /// Returns the records of both services, each with its scheme. Errors: both queries have failed.
-    pub fn merged(self) -> Result<Vec<(&'static str, Record)>, String> {
+    pub fn merged(self) -> Result<Vec<(&'static str, Record)>, SrvLookupError> {
         if let (Some(secure), Some(plain)) = (self.secure.error(), self.plain.error()) {
-            return Err(format!("dns lookup errors: {secure} and {plain}"));
+            return Err(SrvLookupError::NoRecords { secure, plain });
         }
         let with_scheme = |service: Service| {
             let records = service.records.unwrap_or_default();
@@ -77,8 +87,8 @@ impl Services {
 /// Queries `SERVICE-ssl` and `SERVICE` of a domain, each with the suffix if there is one.
 ///
 /// Errors: the settings of the system cannot be read.
-pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Services, String> {
-    let conf = ResolvConf::read().map_err(|error| error.to_string())?;
+pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Services, SrvLookupError> {
+    let conf = ResolvConf::read()?;
     let dash = if suffix.is_empty() { "" } else { "-" };
     let query = async |service: String, scheme| {
         let name = format!("_{service}{dash}{suffix}._tcp.{domain}");

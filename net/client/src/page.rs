@@ -32,7 +32,7 @@ pub struct Visit {
 pub async fn visit(endpoint: &str, tls: Option<&tls::Config>, path: &str) -> io::Result<Visit> {
     let endpoint = Endpoint::parse(endpoint);
     let host = endpoint.authority.clone();
-    let connector = Connector::to(endpoint, tls.map(tls::Config::for_http1));
+    let connector = Connector::new(endpoint, tls.map(tls::Config::for_http1));
     let (stream, certificate) = connector.connect_and_identify().await?;
     let request = Request::get(path).version(Version::HTTP_10).header(header::HOST, host);
     let request = request.body(Bytes::new()).map_err(io::Error::other)?;

@@ -13,8 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::connect::Connector;
-use super::error::innermost;
+use super::connect::{Connector, Http2Error};
 use super::{CallError, Config, ConnectError, Endpoint, KEEPALIVE_TIMEOUT};
 use crate::log;
 
@@ -32,7 +31,7 @@ const LOST_WAIT: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 enum Link {
     /// Not connected; contains the last error, if there was one.
-    Trying(Option<String>),
+    Trying(Option<Http2Error>),
     Ready(Channel),
 }
 
@@ -131,7 +130,7 @@ impl Pool {
     }
 
     fn connect(&self, endpoint: &str) -> Member {
-        let mut connector = Connector::to(Endpoint::parse(endpoint), self.config.tls.clone());
+        let mut connector = Connector::new(Endpoint::parse(endpoint), self.config.tls.clone());
         connector.reconnects = self.reconnects;
 
         let (sender, link) = watch::channel(Link::Trying(None));
@@ -209,7 +208,7 @@ impl Pool {
     /// Each endpoint that cannot be reached, with the reason.
     fn failures(&self) -> Vec<(String, String)> {
         let why = |member: &Arc<Member>| match &*member.link.borrow() {
-            Link::Trying(Some(why)) => why.clone(),
+            Link::Trying(Some(why)) => why.to_string(),
             _ => "no answer within the time given".to_owned(),
         };
         self.members().iter().map(|member| (member.endpoint.clone(), why(member))).collect()
@@ -275,10 +274,13 @@ impl LinkReporter {
 }
 
 /// Connects, and waits for the server's first frame.
-async fn connect(endpoint: &tonic::transport::Endpoint, connector: &Connector) -> Result<Channel, String> {
+async fn connect(
+    endpoint: &tonic::transport::Endpoint,
+    connector: &Connector,
+) -> Result<Channel, Http2Error> {
     let channel = endpoint.connect_with_connector(connector.clone()).await;
-    let channel = channel.map_err(|error| innermost(&error))?;
+    let channel = channel.map_err(|error| Http2Error::transport(&error))?;
     let greeted = timeout(HANDSHAKE_TIMEOUT, connector.wait_for_http2()).await;
-    greeted.map_err(|_| "the server sends nothing".to_owned())??;
+    greeted.map_err(|_| Http2Error::Silent)??;
     Ok(channel)
 }

@@ -69,8 +69,8 @@ impl Client {
     pub async fn channel_to(&self, endpoint: &str) -> Result<Channel, ChannelError> {
         self.config.check_protection(endpoint)?;
 
-        let connector = Connector::to(Endpoint::parse(endpoint), self.tls());
-        connector.channel().await.map_err(|why| ChannelError::Unreachable { why })
+        let connector = Connector::new(Endpoint::parse(endpoint), self.tls());
+        connector.channel().await.map_err(|error| ChannelError::Unreachable { why: error.to_string() })
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Source: etcd 3.7.4 client/v3/config.go (newTLSConfig), client/pkg/transport/listener.go (ClientConfig).
 
+use std::io;
 use std::sync::Arc;
 
 use holdfast_api::tls::authorities::Authorities;
@@ -77,9 +78,9 @@ impl Config {
     }
 
     /// The name that the server's certificate must contain.
-    pub fn server_name(&self, endpoint: &str) -> Result<ServerName<'static>, String> {
+    pub fn server_name(&self, endpoint: &str) -> io::Result<ServerName<'static>> {
         let name = if self.server_name.is_empty() { endpoint } else { &self.server_name };
-        ServerName::try_from(name.to_owned()).map_err(|e| format!("{name:?}: {e}"))
+        ServerName::try_from(name.to_owned()).map_err(|error| io::Error::other(format!("{name:?}: {error}")))
     }
 }
 

@@ -36,7 +36,7 @@ use self::seal::{Key, OpenError};
 use self::store::Store;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::Flag;
-use crate::exit::Exit;
+use crate::exit::{CommandResult, Exit};
 
 pub const ENCRYPTION_KEY_FILE: Flag<String> =
     Flag::text("encryption-key-file", "", "file with the key of an encrypted archive");
@@ -124,7 +124,7 @@ impl Archive {
     }
 
     /// Errors: the store cannot be written, or would let two uploaders overwrite each other's links.
-    pub(crate) fn test_store(&self) -> Result<(), String> {
+    pub(crate) fn test_store(&self) -> CommandResult {
         let create =
             || self.store.create(PROBE, Bytes::from_static(b"Holdfast tests the store with this.\n"));
         let is_full = |error: &io::Error| {
@@ -132,13 +132,16 @@ impl Archive {
         };
 
         match create().and_then(|is_new| Ok(is_new && create()?)) {
-            Ok(false) => self.scratch_file().map(drop).map_err(|error| error.to_string()),
-            Ok(true) => {
-                Err(format!("{} ignores the header If-None-Match, which an archive needs", self.target))
-            }
+            Ok(false) => self.scratch_file().map(drop).map_err(Exit::error),
+            Ok(true) => Err(Exit::error(format!(
+                "{} ignores the header If-None-Match, which an archive needs",
+                self.target
+            ))),
             // It has passed this test before, and `--keep` may make room.
             Err(error) if is_full(&error) && self.store.read(PROBE).is_ok() => Ok(()),
-            Err(error) => Err(format!("cannot write to {}: {}", self.target, error_text(&error))),
+            Err(error) => {
+                Err(Exit::error(format!("cannot write to {}: {}", self.target, error_text(&error))))
+            }
         }
     }
 

@@ -1,19 +1,25 @@
 //! Times as users write them.
 
 use chrono::{DateTime, Utc};
-use holdfast_api::go::duration;
+use holdfast_api::go::duration::{self, DurationError};
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum TimeError {
+    #[error(transparent)]
+    Ago(#[from] DurationError),
+    #[error("{text:?} is no time ({why}): write 2026-12-24T18:00:00Z, or -10m for ten minutes ago")]
+    Absolute { text: String, why: chrono::ParseError },
+}
 
 /// Parses a time: RFC 3339, or a duration before `now`. Returns milliseconds since 1970.
-pub fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, String> {
+pub fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, TimeError> {
     if let Some(ago) = text.strip_prefix('-') {
-        let ago = duration::parse(ago).map_err(|error| error.to_string())?;
+        let ago = duration::parse(ago)?;
         return Ok(now.timestamp_millis().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));
     }
     match DateTime::parse_from_rfc3339(text) {
         Ok(time) => Ok(time.timestamp_millis()),
-        Err(why) => Err(format!(
-            "{text:?} is no time ({why}): write 2026-12-24T18:00:00Z, or -10m for ten minutes ago"
-        )),
+        Err(why) => Err(TimeError::Absolute { text: text.to_owned(), why }),
     }
 }
 

@@ -6,6 +6,7 @@
 use std::ffi::OsStr;
 
 use crate::cli::find::{self, Path};
+use crate::cli::parse::FlagError;
 use crate::cli::spec::Spec;
 use crate::command::table::ROOT;
 
@@ -45,8 +46,10 @@ pub fn error_text(program: &str, path: &Path, unknown: &str) -> String {
 }
 
 /// Returns advice for a flag that has moved to the other program with its work, or an empty text.
-pub fn moved_flag(program: &str, path: &Path, error: &str) -> String {
-    if path.words(path.root().name()) == "etcdctl defrag" && error.contains("unknown flag: --data-dir") {
+pub fn moved_flag(program: &str, path: &Path, error: &FlagError) -> String {
+    let FlagError::Unknown(flags) = error else { return String::new() };
+    if path.words(path.root().name()) == "etcdctl defrag" && flags.iter().any(|flag| flag.name == "data-dir")
+    {
         format!("; for a stopped member, use `{} defrag --data-dir`", sibling(program, "utl"))
     } else {
         String::new()

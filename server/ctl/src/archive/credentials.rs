@@ -6,12 +6,10 @@ use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, AwsCredential};
 
 use super::profile::Profile;
+use super::s3::S3SetupError;
 
 /// With one of these settings, the tools of AWS would act as another user than that of the profile's keys.
 const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
-
-const NONE: &str = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                    AWS_SHARED_CREDENTIALS_FILE, or pass --s3-instance-credentials to ask the metadata service";
 
 /// The keys of the profile, which are read for each request. While their file is being replaced, the last ones count.
 #[derive(Debug)]
@@ -22,7 +20,7 @@ pub fn add(
     builder: AmazonS3Builder,
     profile: &Profile,
     may_ask_instance: bool,
-) -> Result<AmazonS3Builder, String> {
+) -> Result<AmazonS3Builder, S3SetupError> {
     let builder = without_line_breaks(builder)?;
     let has = |setting| builder.get_config_value(&setting).is_some();
     if has(Setting::AccessKeyId) || (has(Setting::WebIdentityTokenFile) && has(Setting::RoleArn)) {
@@ -31,9 +29,7 @@ pub fn add(
 
     let name = &profile.name;
     if let Some(setting) = UNSUPPORTED.into_iter().find(|setting| profile.get(setting).is_some()) {
-        return Err(format!(
-            "the profile [{name}] has {setting}, which is not supported; give it keys instead"
-        ));
+        return Err(S3SetupError::Unsupported { profile: name.clone(), setting });
     }
 
     match keys_of(profile) {
@@ -42,19 +38,17 @@ pub fn add(
             Ok(builder.with_credentials(Arc::new(ProfileKeys(Mutex::new(keys)))))
         }
         None if may_ask_instance => Ok(builder),
-        None if profile.is_named => {
-            Err(format!("the profile [{name}] has no aws_access_key_id and aws_secret_access_key"))
-        }
-        None => Err(NONE.to_owned()),
+        None if profile.is_named => Err(S3SetupError::NoKeys { profile: name.clone() }),
+        None => Err(S3SetupError::NoCredentials),
     }
 }
 
 /// A Secret that was made from a file often ends with a line break, which no header may contain.
-fn without_line_breaks(mut builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
+fn without_line_breaks(mut builder: AmazonS3Builder) -> Result<AmazonS3Builder, S3SetupError> {
     for setting in [Setting::AccessKeyId, Setting::SecretAccessKey, Setting::Token, Setting::Region] {
         let Some(value) = builder.get_config_value(&setting) else { continue };
         if value.trim().contains(char::is_control) {
-            return Err(format!("{} contains a control character", setting.as_ref().to_uppercase()));
+            return Err(S3SetupError::ControlCharacter { variable: setting.as_ref().to_uppercase() });
         }
         builder = builder.with_config(setting, value.trim());
     }
@@ -92,6 +86,7 @@ mod tests {
     fn line_breaks_do_not_reach_a_header() {
         let add = |id| without_line_breaks(AmazonS3Builder::new().with_access_key_id(id));
         assert_eq!(add("a\n").expect("valid").get_config_value(&Setting::AccessKeyId).as_deref(), Some("a"));
-        assert_eq!(add("a\nb").err().as_deref(), Some("AWS_ACCESS_KEY_ID contains a control character"));
+        let error = add("a\nb").expect_err("no header may contain it");
+        assert_eq!(error.to_string(), "AWS_ACCESS_KEY_ID contains a control character");
     }
 }

@@ -21,6 +21,7 @@ use object_store::client::{
 };
 use tokio::time::timeout;
 
+use super::s3::S3SetupError;
 use crate::output::print_error_line;
 
 /// Limit of a response. Bases are read in parts.
@@ -54,12 +55,15 @@ struct History {
 
 impl Http {
     /// `has_keys`: no service for credentials is needed, so requests can go only to `endpoint`, if there is one.
-    pub fn new(endpoint: Option<&str>, has_keys: bool, ca_file: Option<String>) -> Result<Http, String> {
-        let invalid = "AWS_ENDPOINT_URL must have the form https://HOST[:PORT] or http://HOST[:PORT]";
-        let server = endpoint.map(|endpoint| server_of(endpoint).ok_or(invalid)).transpose()?;
+    pub fn new(
+        endpoint: Option<&str>,
+        has_keys: bool,
+        ca_file: Option<String>,
+    ) -> Result<Http, S3SetupError> {
+        let server =
+            endpoint.map(|endpoint| server_of(endpoint).ok_or(S3SetupError::Endpoint)).transpose()?;
         let tls =
-            tls::Config::new(&tls::Flags { cacert: ca_file.unwrap_or_default(), ..tls::Flags::default() });
-        let tls = tls.map_err(|error| error.to_string())?;
+            tls::Config::new(&tls::Flags { cacert: ca_file.unwrap_or_default(), ..tls::Flags::default() })?;
         Ok(Http {
             tls: tls.expect("TLS was asked for").for_http1(),
             only_server: server.filter(|_| has_keys),
@@ -78,7 +82,7 @@ impl Http {
         let (scheme, port) = if uri.scheme() == Some(&Scheme::HTTP) { ("http", 80) } else { ("https", 443) };
         let endpoint =
             Endpoint::parse(&format!("{scheme}://{}:{}", server.host(), server.port_u16().unwrap_or(port)));
-        let connector = Connector::new(endpoint, Some(Arc::clone(&self.tls))).map_err(io::Error::other)?;
+        let connector = Connector::new(endpoint, Some(Arc::clone(&self.tls)));
 
         *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
         let host = HeaderValue::from_str(server.as_str()).map_err(io::Error::other)?;

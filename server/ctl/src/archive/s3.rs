@@ -33,6 +33,26 @@ const PARTS_AT_ONCE: usize = 4;
 /// Parts of the errors by which servers say that they have no room.
 const FULL: [&str; 4] = ["Quota", "StorageFull", "CapExceeded", "Insufficient Storage"];
 
+/// Why the settings for S3 cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum S3SetupError {
+    #[error(
+        "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_SHARED_CREDENTIALS_FILE, or pass --s3-instance-credentials to ask the metadata service"
+    )]
+    NoCredentials,
+    #[error("the profile [{profile}] has no aws_access_key_id and aws_secret_access_key")]
+    NoKeys { profile: String },
+    #[error("the profile [{profile}] has {setting}, which is not supported; give it keys instead")]
+    Unsupported { profile: String, setting: &'static str },
+    #[error("{variable} contains a control character")]
+    ControlCharacter { variable: String },
+    #[error("AWS_ENDPOINT_URL must have the form https://HOST[:PORT] or http://HOST[:PORT]")]
+    Endpoint,
+    #[error(transparent)]
+    Tls(#[from] holdfast_api::tls::TlsSetupError),
+}
+
 /// How long a request is repeated after a passing error.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Patience {

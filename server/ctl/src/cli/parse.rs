@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use holdfast_api::go::quote::quoted;
 use holdfast_api::go::{duration, number};
 
 use super::find::{self, Path};
@@ -14,10 +15,33 @@ use crate::go::csv;
 /// clap's name for the arguments that are not flags.
 pub const ARGUMENTS: &str = "words";
 
+/// The first mistake in the flags, with pflag's text. Unknown flags are all reported, one in each line.
+#[derive(Debug, thiserror::Error)]
+pub enum FlagError {
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\nError: "))]
+    Unknown(Vec<UnknownFlag>),
+    #[error("unknown shorthand flag: {letter:?} in {word}")]
+    UnknownShorthand { letter: char, word: String },
+    #[error("flag needs an argument: --{name}")]
+    MissingValue { name: &'static str },
+    #[error("flag needs an argument: {letter:?} in {word}")]
+    MissingAfterShorthand { letter: char, word: String },
+    #[error("invalid argument {} for \"{name}\" flag: {why}", quoted(.value.as_bytes()))]
+    InvalidValue { name: String, value: String, why: String },
+    /// A mistake for which pflag has no text.
+    #[error("{0}")]
+    OfClap(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("unknown flag: --{name}{}", .meant.map_or(String::new(), |meant| format!("; did you mean --{meant}?")))]
+pub struct UnknownFlag {
+    pub name: String,
+    meant: Option<&'static str>,
+}
+
 /// Parses the flags of the command at `path`.
-///
-/// Errors: pflag's text for the first mistake. Unknown flags are all reported, one in each line.
-pub fn parse(path: &Path, words: &[OsString]) -> Result<ArgMatches, String> {
+pub fn parse(path: &Path, words: &[OsString]) -> Result<ArgMatches, FlagError> {
     command(path).try_get_matches_from(words).map_err(|error| refusal(&error, path, words))
 }
 
@@ -65,7 +89,7 @@ fn parser(kind: Kind) -> ValueParser {
 }
 
 /// Source: pflag 1.0.10 errors.go.
-fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> String {
+fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> FlagError {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
         _ => String::new(),
@@ -78,7 +102,7 @@ fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> String {
     });
     match (error.kind(), flag) {
         (ErrorKind::UnknownArgument, _) if argument.starts_with("--") => {
-            unknown_flags(path, words).join("\nError: ")
+            FlagError::Unknown(unknown_flags(path, words))
         }
         (ErrorKind::UnknownArgument, _) => unknown_shorthand(&argument, words),
         (ErrorKind::InvalidValue, Some(flag)) if value.is_empty() => missing(flag, words),
@@ -90,20 +114,18 @@ fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> String {
             };
             let is_bare = flag.kind == Kind::Duration && value.parse::<u64>().is_ok();
             let advice = if is_bare { format!("; write {value}s") } else { String::new() };
-            format!(
-                "invalid argument {} for \"{name}\" flag: {why}{advice}",
-                holdfast_api::go::quote::quoted(value.as_bytes())
-            )
+            FlagError::InvalidValue { name, value, why: why + &advice }
         }
         _ => {
             let text = error.to_string();
-            text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+            FlagError::OfClap(
+                text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned(),
+            )
         }
     }
 }
 
-/// An error for each unknown flag, with the flag that the user probably meant.
-fn unknown_flags(path: &Path, words: &[OsString]) -> Vec<String> {
+fn unknown_flags(path: &Path, words: &[OsString]) -> Vec<UnknownFlag> {
     let mut unknown = Vec::new();
     let mut rest = words.iter().map(|word| word.to_string_lossy()).peekable();
     while let Some(word) = rest.next().filter(|word| word != "--") {
@@ -111,9 +133,7 @@ fn unknown_flags(path: &Path, words: &[OsString]) -> Vec<String> {
         let flags = || path.specs.iter().flat_map(|spec| spec.flags);
         let missing = name.filter(|name| *name != "help" && flags().all(|flag| flag.name != *name));
         if let Some(name) = missing {
-            let meant = find::nearest_flag(path, name);
-            let advice = meant.map_or(String::new(), |meant| format!("; did you mean --{meant}?"));
-            unknown.push(format!("unknown flag: --{name}{advice}"));
+            unknown.push(UnknownFlag { name: name.to_owned(), meant: find::nearest_flag(path, name) });
         }
         if word.starts_with('-') && find::takes_next(path, &word) {
             rest.next_if(|next| missing.is_none() || !next.starts_with('-'));
@@ -122,23 +142,23 @@ fn unknown_flags(path: &Path, words: &[OsString]) -> Vec<String> {
     unknown
 }
 
-fn unknown_shorthand(argument: &str, words: &[OsString]) -> String {
+fn unknown_shorthand(argument: &str, words: &[OsString]) -> FlagError {
     let letter = argument.trim_start_matches('-').chars().next().unwrap_or('-');
     let is_cluster = |word: &&OsString| {
         let word = word.to_string_lossy();
         word.starts_with('-') && !word.starts_with("--") && word.contains(letter)
     };
     let word = words.iter().find(is_cluster).map_or(argument.into(), |word| word.to_string_lossy());
-    format!("unknown shorthand flag: {letter:?} in {word}")
+    FlagError::UnknownShorthand { letter, word: word.into_owned() }
 }
 
-fn missing(flag: &FlagSpec, words: &[OsString]) -> String {
+fn missing(flag: &FlagSpec, words: &[OsString]) -> FlagError {
     let last = words.last().map_or("".into(), |word| word.to_string_lossy());
     match flag.short {
         Some(short) if !last.starts_with("--") && last.ends_with(short) => {
-            format!("flag needs an argument: {short:?} in {last}")
+            FlagError::MissingAfterShorthand { letter: short, word: last.into_owned() }
         }
-        _ => format!("flag needs an argument: --{}", flag.name),
+        _ => FlagError::MissingValue { name: flag.name },
     }
 }
 
@@ -156,7 +176,7 @@ mod tests {
     fn refused(line: &str) -> String {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let found = find::find(&table::ROOT, &words);
-        parse(&found.path, &found.rest).expect_err("refused")
+        parse(&found.path, &found.rest).expect_err("refused").to_string()
     }
 
     #[test]

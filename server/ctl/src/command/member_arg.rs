@@ -11,14 +11,16 @@ use crate::exit::Exit;
 /// An argument that selects a member. If it can be read as an id, it is one, whatever the names of the members are.
 pub struct MemberArg {
     text: String,
-    /// Errors: etcdctl's text for an argument that is no id.
-    id: Result<u64, String>,
+    id: Result<u64, NotAnId>,
 }
+
+/// etcdctl's text for an argument that is no id, which depends on the command.
+struct NotAnId(String);
 
 impl MemberArg {
     /// `invalid`: etcdctl's error for an argument that is no id, with the reason as its argument.
     pub fn parse(text: &str, invalid: impl FnOnce(NumberError) -> String) -> MemberArg {
-        MemberArg { text: text.to_owned(), id: parse_uint(text, 16).map_err(invalid) }
+        MemberArg { text: text.to_owned(), id: parse_uint(text, 16).map_err(invalid).map_err(NotAnId) }
     }
 
     /// The member's id. A name is looked up in the cluster.
@@ -27,7 +29,7 @@ impl MemberArg {
     pub async fn id(&self, client: &Client) -> Result<u64, Exit> {
         match &self.id {
             Ok(id) => Ok(*id),
-            Err(invalid) => {
+            Err(NotAnId(invalid)) => {
                 let members = members(client).await?;
                 find(&members, &self.text).map_err(|why| Exit::arguments(format!("{invalid}: {why}")))
             }

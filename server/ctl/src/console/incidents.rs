@@ -24,7 +24,7 @@ const SELECTED_LEASES_MAX: usize = 10_000;
 
 /// The timelines with the leases that have expired since a time, and that time.
 async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure> {
-    let since_ms = parse_time(since, Utc::now()).map_err(Failure::new)?;
+    let since_ms = parse_time(since, Utc::now()).map_err(|error| Failure::new(error.to_string()))?;
     let request = TimelineRequest {
         expired_since_unix_ms: since_ms,
         expired_until_unix_ms: i64::MAX,

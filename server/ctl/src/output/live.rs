@@ -201,7 +201,7 @@ impl Printable for Disconnection {
         for (member, result) in &self.members {
             match result {
                 Ok(response) => out.line(format!("{member}: {}", self.effect(response))),
-                Err(why) => out.line(format!("{member}: failed: {}", printable(why))),
+                Err(why) => out.line(format!("{member}: failed: {}", printable(&why.to_string()))),
             }
         }
 
@@ -216,7 +216,7 @@ impl Printable for Disconnection {
             Ok(response) => of_member(member)
                 .raw("closed_connections", response.closed_connections)
                 .raw("was_blocked", response.was_blocked),
-            Err(why) => of_member(member).raw("error", string(why)),
+            Err(why) => of_member(member).raw("error", string(&why.to_string())),
         });
         Ok(list(members).to_string())
     }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use holdfast_api::dial::is_refused;
 use holdfast_api::proto::etcdserverpb::StatusRequest;
 use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use holdfast_client::connect::Connector;
+use holdfast_client::connect::{Connector, Http2Error};
 use holdfast_client::endpoint::Security;
 use holdfast_client::error::is_server_error;
 use holdfast_client::{CallError, Endpoint, tls};
@@ -21,8 +21,14 @@ use tonic::{Code, Request};
 /// Timeout of the request to each endpoint.
 const WITHIN: Duration = Duration::from_secs(1);
 
-const NOT_FOR_CLIENTS: &str =
-    "it is no port for clients, but one for members (--listen-peer-urls) or for metrics";
+/// Why an endpoint does not serve etcd's calls.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum NoGrpc {
+    #[error(transparent)]
+    Unreachable(#[from] Http2Error),
+    #[error("it is no port for clients, but one for members (--listen-peer-urls) or for metrics")]
+    NotForClients,
+}
 
 /// The response of an endpoint.
 #[derive(Debug, PartialEq, Eq)]
@@ -92,9 +98,9 @@ async fn probe(endpoint: &str, tls: Option<Arc<tls::Config>>) -> State {
         (Ok(Some(Protocol::Http)), true) => {
             "it does not speak TLS, so begin the endpoint with http://".to_owned()
         }
-        (Ok(Some(Protocol::Http)), false) => NOT_FOR_CLIENTS.to_owned(),
+        (Ok(Some(Protocol::Http)), false) => NoGrpc::NotForClients.to_string(),
         (Err(error), _) if is_refused(&error) => "nothing listens there (connection refused)".to_owned(),
-        _ => why,
+        _ => why.to_string(),
     })
 }
 
@@ -102,8 +108,8 @@ async fn probe(endpoint: &str, tls: Option<Arc<tls::Config>>) -> State {
 /// needed.
 ///
 /// Errors: the endpoint does not serve gRPC.
-async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Result<State, String> {
-    let channel = Connector::new(endpoint, tls)?.channel().await?;
+async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Result<State, NoGrpc> {
+    let channel = Connector::new(endpoint, tls).channel().await?;
     let mut request = Request::new(StatusRequest {});
     request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
     let response = MaintenanceClient::new(channel).status(request).await;
@@ -113,9 +119,9 @@ async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Re
         Err(CallError::Status { code: Code::Unavailable, text }) if !is_server_error(&text) => {
             Ok(State::Silent(text))
         }
-        Err(CallError::Connection { why, .. }) => Err(why),
+        Err(CallError::Connection { why, .. }) => Err(Http2Error::Transport { cause: why }.into()),
         Err(CallError::Status { code: Code::Unimplemented | Code::Internal, .. }) => {
-            Err(NOT_FOR_CLIENTS.to_owned())
+            Err(NoGrpc::NotForClients)
         }
         Ok(_) | Err(_) => Ok(State::HasLeader),
     }
@@ -132,7 +138,7 @@ async fn protocol(endpoint: Endpoint) -> io::Result<Option<Protocol>> {
     let plain = Endpoint { security: Security::Plain, ..endpoint };
     // Some TLS servers close the connection at a plain request, but all refuse a record that they cannot read.
     for request in [&b"GET /version HTTP/1.0\r\n\r\n"[..], b"\x16\x03\x01\0\0"] {
-        let mut stream = Connector::new(plain.clone(), None).map_err(io::Error::other)?.connect().await?;
+        let mut stream = Connector::new(plain.clone(), None).connect().await?;
         stream.write_all(request).await?;
         let mut response = [0; 512];
         let count = stream.read(&mut response).await.unwrap_or(0);

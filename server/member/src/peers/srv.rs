@@ -103,7 +103,9 @@ async fn find(
         let addresses = resolve(&url.host, url.port).await.map_err(Unavailable::Address)?;
         own.extend(addresses.into_iter().map(|address| (address, url)));
     }
-    let services = discovery::services(domain, "etcd-server", suffix).await.map_err(Mismatch::InvalidName)?;
+    let services = discovery::services(domain, "etcd-server", suffix)
+        .await
+        .map_err(|error| Mismatch::InvalidName(error.to_string()))?;
     let found = urls(&services)?;
     let mut members = Vec::new();
     let mut number = 0;

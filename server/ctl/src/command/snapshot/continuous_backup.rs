@@ -71,7 +71,7 @@ impl<'a> ContinuousBackup<'a> {
     ) -> Result<ContinuousBackup<'a>, Exit> {
         let archive = Archive::open(parsed, target)?;
         let reports = ArchiveReports::start(parsed, archive.target(), changes_every)?;
-        archive.run(Archive::test_store).await.map_err(Exit::error)?;
+        archive.run(Archive::test_store).await?;
         let uploader = Uploader::new(Settings {
             base_interval_ms: parsed.get(EVERY).as_millis() as u64,
             delta_interval_ms: changes_every.as_millis() as u64,

@@ -75,6 +75,13 @@ pub async fn find(
     Ok((Found::Two(sources.try_into().ok().expect("there are two descriptions")), unread))
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Users and roles were not compared, which needs a leader on each side and the role root: {}.",
+    .0.text.as_deref().unwrap_or_default()
+)]
+pub struct AccountsUnknown(Exit);
+
 impl Pair {
     pub async fn compare(sources: [Source; 2]) -> Result<Pair, Exit> {
         // One after the other, since the work for one side would use up the timeouts of the other's requests.
@@ -150,15 +157,10 @@ impl Pair {
         })
     }
 
-    /// A sentence for each difference of users and roles, or why they are unknown. `names`: what the sides are called.
-    pub async fn account_differences(&self, names: [&str; 2]) -> Result<Vec<String>, String> {
-        match join!(self.sources[0].accounts(), self.sources[1].accounts()) {
-            (Ok(first), Ok(second)) => Ok(accounts::differences(&[first, second], names)),
-            (Err(error), _) | (_, Err(error)) => Err(format!(
-                "Users and roles were not compared, which needs a leader on each side and the role root: {}.",
-                error.text.unwrap_or_default()
-            )),
-        }
+    /// A sentence for each difference of users and roles. `names`: what the sides are called.
+    pub async fn account_differences(&self, names: [&str; 2]) -> Result<Vec<String>, AccountsUnknown> {
+        let (first, second) = join!(self.sources[0].accounts(), self.sources[1].accounts());
+        Ok(accounts::differences(&[first.map_err(AccountsUnknown)?, second.map_err(AccountsUnknown)?], names))
     }
 
     /// Sentences about what the comparison may lack.

@@ -114,7 +114,7 @@ impl<'a> SplitReport<'a> {
         }
 
         let accounts = pair.account_differences(SIDES).await.unwrap_or_else(|doubt| {
-            doubts.push(doubt);
+            doubts.push(doubt.to_string());
             Vec::new()
         });
         SplitReport { pair, unread, limit, writes, conflicts, stamps, accounts, doubts }

@@ -74,7 +74,7 @@ pub async fn write(pair: &Pair, going: usize, unread: &[Unread], path: &Path) ->
 async fn header(pair: &Pair, going: usize, unread: &[Unread]) -> Header {
     let mut names = ["the side that stays"; 2];
     names[going] = "the side that goes";
-    let mut notes = pair.account_differences(names).await.unwrap_or_else(|doubt| vec![doubt]);
+    let mut notes = pair.account_differences(names).await.unwrap_or_else(|doubt| vec![doubt.to_string()]);
     notes.extend(pair.doubts());
     notes.extend(unread.iter().map(|it| format!("The comparison could not read {}.", it.describe())));
 

@@ -11,7 +11,7 @@ use holdfast_api::proto::holdfast::v1::{
     ClientBlock, ClientTurns, ClientUsage, DisconnectRequest, DisconnectResponse, GroupUsage, TurnsRequest,
     UsageRequest,
 };
-use holdfast_client::Client;
+use holdfast_client::{ChannelError, Client};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -32,7 +32,20 @@ pub(crate) struct Live {
 /// A request, with the name and the answer of each member.
 pub(crate) struct Disconnection {
     pub request: DisconnectRequest,
-    pub members: Vec<(String, Result<DisconnectResponse, String>)>,
+    pub members: Vec<(String, Result<DisconnectResponse, MemberCallError>)>,
+}
+
+/// Why a member has not answered a call.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MemberCallError {
+    #[error("no response")]
+    NoResponse,
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    #[error("its server does not support this")]
+    Unsupported,
+    #[error("{}", .0.message())]
+    Refused(Box<Status>),
 }
 
 impl Live {
@@ -53,7 +66,7 @@ impl Live {
         )
         .await;
 
-        // Earlier releases do not report turns, and any other failure is also one of the other call.
+        // A failure of the call for the turns is also one of the other call, and is reported once.
         let mut live = Live::default();
         for (member, turns) in turns {
             let mut clients = turns.map(|turns| turns.clients).unwrap_or_default();
@@ -67,7 +80,7 @@ impl Live {
                     live.blocks.extend(usage.blocks.into_iter().map(|block| (member.clone(), block)));
                     live.groups.extend(usage.groups);
                 }
-                Err(why) => live.missing.push((member, why)),
+                Err(why) => live.missing.push((member, why.to_string())),
             }
         }
 
@@ -96,14 +109,13 @@ pub(crate) async fn ask_members<T, F: Future<Output = Result<Response<T>, Status
     overview: &Overview,
     timeout: Duration,
     call: impl Fn(Channel) -> F,
-) -> Vec<(String, Result<T, String>)> {
-    let silence = || "no response".to_owned();
+) -> Vec<(String, Result<T, MemberCallError>)> {
     let ask = async |view: &MemberView| {
-        let endpoint = &view.reading.as_ref().map_err(|_| silence())?.endpoint;
-        let channel = client.channel_to(endpoint).await.map_err(|error| error.to_string())?;
+        let endpoint = &view.reading.as_ref().map_err(|_| MemberCallError::NoResponse)?.endpoint;
+        let channel = client.channel_to(endpoint).await?;
         call(channel).await.map(Response::into_inner).map_err(|status| match status.code() {
-            Code::Unimplemented => "its server does not support this".to_owned(),
-            _ => status.message().to_owned(),
+            Code::Unimplemented => MemberCallError::Unsupported,
+            _ => MemberCallError::Refused(Box::new(status)),
         })
     };
 
@@ -113,5 +125,7 @@ pub(crate) async fn ask_members<T, F: Future<Output = Result<Response<T>, Status
         join_all(started.iter().map(|view| tokio::time::timeout(timeout, ask(view))).collect::<Vec<_>>())
             .await;
     let names = started.iter().map(|view| overview.name_of(view.member.id));
-    names.zip(results.into_iter().map(|result| result.unwrap_or_else(|_| Err(silence())))).collect()
+    names
+        .zip(results.into_iter().map(|result| result.unwrap_or_else(|_| Err(MemberCallError::NoResponse))))
+        .collect()
 }
