@@ -256,9 +256,7 @@ fn is_denied(error: &CallError) -> bool {
 
 fn why_missing(error: &CallError) -> String {
     match error {
-        CallError::Status { code: Code::Unimplemented, .. } => {
-            "is an etcd, or an earlier release of Holdfast".to_owned()
-        }
+        CallError::Status { code: Code::Unimplemented, .. } => "is an etcd or a gRPC proxy".to_owned(),
         CallError::Status { code: Code::FailedPrecondition, .. } => "has no journal".to_owned(),
         error => format!("does not respond: {error}"),
     }

@@ -148,7 +148,7 @@ impl Source {
         Ok(self.bounded().get(b"\0").await?.header.unwrap_or_default())
     }
 
-    /// `None`: the server is etcd, a proxy, or an earlier release.
+    /// `None`: the server is etcd or a proxy.
     async fn read_tables(&self) -> Result<Option<TablesResponse>, CallError> {
         self.read_header().await?;
         match self.bounded().unary(Repeat::Safe, "/holdfast.v1.Backup/Tables", &TablesRequest {}).await {

@@ -15,8 +15,8 @@ use crate::screen::plain;
 
 pub const NEEDS_ROOT: &str = "Only a user with the role root can see authors.";
 
-pub const UNSUPPORTED: &str = "this server does not record the times and authors of changes: it is an etcd, \
-                               a gRPC proxy, or an earlier release of Holdfast";
+pub const UNSUPPORTED: &str = "this server does not record the times and authors of changes: it is an etcd or \
+                               a gRPC proxy";
 
 /// The time and the author, or why they are missing.
 pub fn stamp(stamp: &Stamp) -> String {
