@@ -39,6 +39,8 @@ async fn one_screen_names_a_lost_member_and_an_alarm() {
     let (code, screen, errors) = run(&cluster.members[0], &["cluster"]);
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{screen}");
     assert!(screen.contains(": 3 members, m") && screen.ends_with("Nothing needs attention."), "{screen}");
+    let releases = format!("Releases: Holdfast {} on m1, m2, m3.", env!("CARGO_PKG_VERSION"));
+    assert!(screen.contains(&releases), "{screen}");
     for _ in 0..2 {
         run_ctl(&CTL, &cluster.members[0], &["put", "big", &"x".repeat(60_000)]);
     }
