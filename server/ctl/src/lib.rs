@@ -1,9 +1,9 @@
 //! The command line client of an etcd v3 cluster, and the code that it shares with related programs.
 //!
 //! Commands, flags, environment variables, output formats, texts and exit codes are those of etcdctl 3.7.4. `cli`
-//! parses the command line, `command` has a file for each family of commands, `client` connects to the cluster,
-//! `output` prints responses, and `go` formats and parses text like Go. A program is a table of commands, which `main`
-//! runs.
+//! parses the command line, `command` has a file for each family of commands, and `client` connects to the cluster.
+//! `read` asks its members, `cluster` judges their responses, `output` prints the results, and `go` formats and parses
+//! text like Go. A program is a table of commands, which `main` runs.
 
 pub mod archive;
 pub mod cli;
