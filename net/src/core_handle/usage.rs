@@ -1,4 +1,4 @@
-//! Requests about clients, which the core loop serves between two turns.
+//! Requests about clients, which the core loop serves itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
