@@ -138,15 +138,8 @@ struct Shared {
 
 impl CoreHandle {
     /// Creates a handle and the receiver for the core loop. No leader is known at first.
-    pub fn new(identity: ServerInfo) -> (CoreHandle, Inbox) {
-        CoreHandle::with_tokens(identity, None)
-    }
-
-    /// Like `new`. If `signed_tokens` is given, the handle verifies signed tokens (JWT).
-    pub fn with_tokens(
-        identity: ServerInfo,
-        signed_tokens: Option<Arc<dyn SignedTokens>>,
-    ) -> (CoreHandle, Inbox) {
+    /// If `signed_tokens` is given, the handle verifies signed tokens (JWT).
+    pub fn new(identity: ServerInfo, signed_tokens: Option<Arc<dyn SignedTokens>>) -> (CoreHandle, Inbox) {
         let (inbound, inbox) = mpsc::unbounded_channel();
         let state = Mutex::default();
         let changed = Notify::new();

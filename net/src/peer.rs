@@ -14,6 +14,7 @@
 
 mod accept;
 mod dial;
+mod error;
 mod hello;
 mod introductions;
 mod members;
@@ -34,13 +35,14 @@ use bytes::Bytes;
 #[cfg(not(madsim))]
 pub(crate) use dial::reason;
 pub use dial::{Dial, dial};
+pub use error::PeerRequestError;
 pub use hello::{CLUSTER_MISMATCH, Hello, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 use holdfast_api::proto::holdfast::PeerFrame;
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
 pub use introductions::{Greeting, Introductions, Meeting};
-pub use members::{MemberList, request_members, request_members_as};
+pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
 pub use presence::{Presence, WaitingHost, probe};

@@ -86,7 +86,7 @@ fn trusting(ca: &Path, pair: Option<&Pair>) -> Settings {
 }
 
 async fn put(transport: &PeerTransport, server: &Server, key: &str) -> Result<i64, String> {
-    let channel = transport.channel(&server.endpoint()).await?;
+    let channel = transport.channel(&server.endpoint()).await.map_err(|error| error.to_string())?;
     Client::over(channel).put(key.to_owned(), "v").await.map_err(|status| status.message().to_owned())
 }
 

@@ -122,11 +122,6 @@ impl EtcdMember {
             read_files(member, wal, rules, Scope::WithoutCount, load)?;
         Ok(EtcdMember { identity, state, hard, entries })
     }
-
-    /// Whether a member has keys of the v2 API. Its etcd may be running.
-    pub fn has_v2_keys(member: &Path, wal: &Path) -> bool {
-        matches!(read_summary(member, wal), Err(Unusable::V2Keys))
-    }
 }
 
 /// Reads and checks the files of a member, and returns what `load` makes of its database.

@@ -15,7 +15,7 @@ fn identity() -> ServerInfo {
 
 #[tokio::test]
 async fn call_returns_the_reply() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let call = core_handle.call(Credentials::None, Request::Status);
     let serve = async {
         let Some(Inbound::Call(Call { reply, request: Request::Status, .. })) = inbox.recv().await else {
@@ -30,7 +30,7 @@ async fn call_returns_the_reply() {
 
 #[tokio::test]
 async fn dropped_call_is_abandoned() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let call = core_handle.call(Credentials::None, Request::Status);
     tokio::select! {
         biased;
@@ -44,7 +44,7 @@ async fn dropped_call_is_abandoned() {
 
 #[tokio::test]
 async fn call_without_core_loop_fails_with_stopped() {
-    let (core_handle, inbox) = CoreHandle::new(identity());
+    let (core_handle, inbox) = CoreHandle::new(identity(), None);
     drop(inbox);
     assert_eq!(core_handle.call(Credentials::None, Request::Status).await, Err(Status::Stopped));
     assert_eq!(core_handle.open_stream(Credentials::None).err(), Some(Status::Stopped));
@@ -53,7 +53,7 @@ async fn call_without_core_loop_fails_with_stopped() {
 
 #[tokio::test]
 async fn dropped_reply_fails_with_stopped() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let (response, ()) = tokio::join!(core_handle.call(Credentials::None, Request::Status), async {
         drop(inbox.recv().await);
     });
@@ -62,7 +62,7 @@ async fn dropped_reply_fails_with_stopped() {
 
 #[tokio::test]
 async fn dropped_watch_handle_closes_its_stream() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let handle = core_handle.open_stream(Credentials::None).expect("the core loop is running");
     drop(handle);
     let Ok(Inbound::OpenStream { stream, .. }) = inbox.try_recv() else { panic!("expected open") };
@@ -86,7 +86,7 @@ fn received(inbox: &mut Inbox) -> Vec<Inbound> {
 
 #[tokio::test]
 async fn batcher_combines_calls_and_their_replies() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let core_handle = core_handle.with_batcher();
     let calls: Vec<_> = (0..3)
         .map(|_| {
@@ -112,7 +112,7 @@ async fn batcher_combines_calls_and_their_replies() {
 
 #[tokio::test]
 async fn batcher_keeps_the_order_of_a_caller() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let core_handle = core_handle.with_batcher();
     drop(core_handle.open_stream(Credentials::None).expect("the core loop is running"));
     tokio::select! {
@@ -136,7 +136,7 @@ async fn batcher_keeps_the_order_of_a_caller() {
 
 #[tokio::test]
 async fn batcher_without_core_loop_fails_with_stopped() {
-    let (core_handle, mut inbox) = CoreHandle::new(identity());
+    let (core_handle, mut inbox) = CoreHandle::new(identity(), None);
     let core_handle = core_handle.with_batcher();
     let (response, ()) = tokio::join!(core_handle.call(Credentials::None, Request::Status), async {
         drop(inbox.recv().await);

@@ -72,8 +72,7 @@ impl PeerService {
         let from = hello.from;
         let report =
             |why: &str| self.shared.report(PeerEvent::Note(PeerNote::Refused { from, why: why.to_owned() }));
-        let greeting =
-            self.shared.introductions.meet(from, Some(introduction)).await.map_err(Status::unavailable)?;
+        let greeting = self.shared.introductions.meet(from, Some(introduction)).await?;
 
         if self.shared.is_removed(from) && !greeting.is_stranger {
             report(SENDER_REMOVED);
@@ -146,7 +145,7 @@ impl peer_server::Peer for PeerService {
         let mut introduction = Bytes::new();
         if let Some(asker) = members::asker_of(&request) {
             let greeting = self.shared.introductions.meet(asker, None).await;
-            introduction = greeting.map_err(Status::unavailable)?.introduction;
+            introduction = greeting?.introduction;
         }
 
         let roster = self.shared.roster.borrow();
@@ -173,8 +172,8 @@ impl ReceivingHalf {
             if self.shared.is_removed(self.from) {
                 return Err(Status::failed_precondition(REMOVED));
             }
-            self.receiver.check_introduction(frame.hello).map_err(Status::unavailable)?;
-            self.receiver.receive(frame.messages).await.map_err(Status::invalid_argument)?;
+            self.receiver.check_introduction(frame.hello)?;
+            self.receiver.receive(frame.messages).await?;
             LastReceived::update(&self.last_received, frame.probe);
         }
         Ok(())

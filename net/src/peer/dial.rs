@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
 
 use super::accept::REMOVED;
+use super::error::ReceiveError;
 use super::hello::{Hello, introduction_in};
 use super::outbox::Outbox;
 use super::receive::{LastReceived, MessageReceiver};
@@ -251,7 +252,7 @@ impl Dial {
         // The lookup is not part of the timeout: if the first name server is down, each lookup takes longer than that.
         let target = match self.shared.transport.look_up(url).await {
             Ok(target) => target,
-            Err(why) => return Ended::Broken(why),
+            Err(why) => return Ended::Broken(why.to_string()),
         };
         // One frame can wait while another is sent. Later messages wait in the outbox.
         let (frames, outgoing) = mpsc::channel(1);
@@ -287,7 +288,7 @@ impl Dial {
         let channel = self.shared.transport.open(target).await?;
         let identity = &self.shared.identity;
         let introductions = &self.shared.introductions;
-        let greeting = introductions.meet(self.member, None).await.map_err(Ended::Broken)?;
+        let greeting = introductions.meet(self.member, None).await.map_err(broken_by)?;
         let hello = self.shared.hello(self.member, self.kind, greeting.introduction);
         frames.try_send(hello).expect("the channel is new and has capacity for one frame");
         let mut client = PeerClient::new(channel).max_decoding_message_size(RECEIVE_BYTES_MAX);
@@ -300,7 +301,7 @@ impl Dial {
             .and(introduction_in(&first.messages))
             .map_err(|error| Ended::Refused(error.to_string()))?;
 
-        let greeting = introductions.meet(self.member, Some(introduction)).await.map_err(Ended::Broken)?;
+        let greeting = introductions.meet(self.member, Some(introduction)).await.map_err(broken_by)?;
         let objection = greeting.objection.map(|objection| objection.to_string());
         match objection.or(first.unreachable.map(|refusal| refusal.why)) {
             Some(why) => Err(Ended::Refused(why)),
@@ -348,10 +349,10 @@ impl Dial {
                 self.shared.report(PeerEvent::UnreachableFrom { from: self.member, failure });
             }
             if let Err(why) = receiver.check_introduction(frame.hello) {
-                return Ended::Broken(why);
+                return broken_by(why);
             }
             if let Err(why) = receiver.receive(frame.messages).await {
-                return Ended::Broken(why);
+                return broken_by(why);
             }
         }
     }
@@ -521,6 +522,10 @@ fn ended_by(status: Status) -> Ended {
         Code::FailedPrecondition => Ended::Refused(status.message().to_owned()),
         _ => Ended::Broken(reason(&status)),
     }
+}
+
+fn broken_by(error: ReceiveError) -> Ended {
+    Ended::Broken(error.to_string())
 }
 
 /// The text of the innermost cause, which is the most specific one.

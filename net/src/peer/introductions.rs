@@ -11,6 +11,8 @@ use holdfast_core::base::MemberId;
 use holdfast_core::introduction::{Introduction, Objection};
 use tokio::sync::{mpsc, oneshot};
 
+use super::error::ReceiveError;
+
 /// The end of the connections.
 #[derive(Clone, Debug)]
 pub struct Introductions {
@@ -65,9 +67,9 @@ impl Introductions {
         &self,
         member: MemberId,
         introduction: Option<Introduction>,
-    ) -> Result<oneshot::Receiver<Greeting>, String> {
+    ) -> Result<oneshot::Receiver<Greeting>, ReceiveError> {
         if introduction.as_ref().is_some_and(|introduction| introduction.sender() != member) {
-            return Err("an introduction is that of another member".to_owned());
+            return Err(ReceiveError::OtherSender);
         }
 
         // If the core loop has ended, the receiver fails.
@@ -92,7 +94,7 @@ impl Introductions {
         &self,
         member: MemberId,
         introduction: Option<Introduction>,
-    ) -> Result<Greeting, String> {
-        self.ask(member, introduction)?.await.map_err(|_| "the member has stopped".to_owned())
+    ) -> Result<Greeting, ReceiveError> {
+        self.ask(member, introduction)?.await.map_err(|_| ReceiveError::Stopped)
     }
 }

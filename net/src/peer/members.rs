@@ -17,6 +17,7 @@ use holdfast_core::request::Member;
 use tokio::time::timeout;
 use tonic::Request;
 
+use super::error::PeerRequestError;
 use super::transport::PeerTransport;
 #[cfg(not(madsim))]
 use crate::from_etcd::{Client, RequestError, is_etcd};
@@ -37,8 +38,10 @@ pub struct MemberList {
 }
 
 impl MemberList {
-    pub(super) fn decode(response: MembersResponse) -> Result<(MemberList, Option<Introduction>), String> {
-        let (members, introduction) = decode(response.members).map_err(|error| error.0.to_owned())?;
+    pub(super) fn decode(
+        response: MembersResponse,
+    ) -> Result<(MemberList, Option<Introduction>), PeerRequestError> {
+        let (members, introduction) = decode(response.members).map_err(PeerRequestError::Unreadable)?;
         let removed = response.removed.into_iter().map(MemberId).collect();
         let cluster_id = ClusterId(response.cluster_id);
         Ok((MemberList { cluster_id, members, removed, has_etcd: false }, introduction))
@@ -62,27 +65,18 @@ pub(super) fn asker_of(request: &Request<MembersRequest>) -> Option<MemberId> {
 }
 
 /// Requests the list of members from the member at `url`. The timeout `time_limit` begins when the addresses of its
-/// host are known. Errors: why there is no response, for a log line.
+/// host are known. Also returns the introduction of that member to `asker`, if it sends one.
 pub async fn request_members(
-    transport: &PeerTransport,
-    url: &str,
-    time_limit: Duration,
-) -> Result<MemberList, String> {
-    request_members_as(None, transport, url, time_limit).await.map(|(list, _)| list)
-}
-
-/// Like `request_members`. Also returns the introduction of that member to `asker`, if it sends one.
-pub async fn request_members_as(
     asker: Option<MemberId>,
     transport: &PeerTransport,
     url: &str,
     time_limit: Duration,
-) -> Result<(MemberList, Option<Introduction>), String> {
+) -> Result<(MemberList, Option<Introduction>), PeerRequestError> {
     let target = transport.look_up(url).await?;
     let request = async {
         let channel = transport.connect(&target).await?;
         let response = PeerClient::new(channel).members(request_of(asker)).await;
-        MemberList::decode(response.map_err(|status| super::dial::reason(&status))?.into_inner())
+        MemberList::decode(response.map_err(PeerRequestError::Refused)?.into_inner())
     };
     #[cfg(not(madsim))]
     let request = async {
@@ -90,11 +84,11 @@ pub async fn request_members_as(
             Err(_) if is_etcd(transport, url).await => request_from_etcd(transport, url)
                 .await
                 .map(|list| (list, None))
-                .map_err(|error| error.to_string()),
+                .map_err(PeerRequestError::Etcd),
             result => result,
         }
     };
-    timeout(time_limit, request).await.unwrap_or_else(|_| Err("no response in time".to_owned()))
+    timeout(time_limit, request).await.unwrap_or(Err(PeerRequestError::Timeout))
 }
 
 #[cfg(not(madsim))]

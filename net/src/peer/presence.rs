@@ -9,7 +9,8 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use super::{MemberList, PeerTransport, dial, members};
+use super::error::PeerRequestError;
+use super::{MemberList, PeerTransport, members};
 
 /// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
 const EMPTY_KEY: &str = "holdfast-empty-host-bin";
@@ -52,14 +53,14 @@ pub async fn probe(
             Err(status) if has_name(&status, EMPTY_KEY) => Ok((Presence::Empty, None)),
             Err(status) => match lost_member(&status) {
                 Some(member) if has_name(&status, OUTDATED_KEY) => Ok((Presence::Lost(member), None)),
-                _ => Err(dial::reason(&status)),
+                _ => Err(PeerRequestError::Refused(status)),
             },
         }
     };
     let response = timeout(PROBE_TIMEOUT, request).await;
     response
-        .unwrap_or_else(|_| Err("no response in time".to_owned()))
-        .unwrap_or_else(|why| (Presence::Silent(why), None))
+        .unwrap_or(Err(PeerRequestError::Timeout))
+        .unwrap_or_else(|why| (Presence::Silent(why.to_string()), None))
 }
 
 fn lost_member(status: &Status) -> Option<MemberId> {

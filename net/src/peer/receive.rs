@@ -9,6 +9,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::error::ReceiveError;
 use super::{Greeting, PeerEvent, PeerNote, Shared};
 
 /// Passes the messages of one member to the core.
@@ -28,17 +29,19 @@ impl MessageReceiver {
 
     /// Passes on the introduction of a frame, unless it is empty. Errors: the node has objected to an earlier one, and
     /// the connection must end.
-    pub fn check_introduction(&mut self, received: Bytes) -> Result<(), String> {
+    pub fn check_introduction(&mut self, received: Bytes) -> Result<(), ReceiveError> {
         match self.greeting.as_mut().map(oneshot::Receiver::try_recv) {
-            Some(Ok(Greeting { objection: Some(objection), .. })) => return Err(objection.to_string()),
+            Some(Ok(Greeting { objection: Some(objection), .. })) => {
+                return Err(ReceiveError::Objection(objection));
+            }
             // A core loop that is busy has at most one introduction of each connection in its queue.
             Some(Err(TryRecvError::Empty)) => return Ok(()),
             _ => self.greeting = None,
         }
 
         if !received.is_empty() {
-            let introduction = Introduction::decode(received)
-                .map_err(|error| format!("an introduction cannot be read: {}", error.0))?;
+            let introduction =
+                Introduction::decode(received).map_err(ReceiveError::UnreadableIntroduction)?;
             self.greeting = Some(self.shared.introductions.ask(self.from, Some(introduction))?);
         }
         Ok(())
@@ -46,15 +49,15 @@ impl MessageReceiver {
 
     /// Passes messages to the core. Waits while the core still has `RECEIVED_BYTES_MAX` to process. Errors: a message
     /// cannot be decoded, and the connection must end.
-    pub async fn receive(&self, messages: Vec<Bytes>) -> Result<(), String> {
+    pub async fn receive(&self, messages: Vec<Bytes>) -> Result<(), ReceiveError> {
         let MessageReceiver { shared, from, received_bytes, .. } = self;
         for bytes in messages {
             received_bytes.inc_by(bytes.len() as u64);
             let permit = shared.reserve_bytes(bytes.len()).await;
             let message = PeerMessage::decode(bytes).map_err(|error| {
                 shared.metrics.received_failures.with_label_values(&[&format!("{from:x}")]).inc();
-                let why = format!("a message cannot be read: {}", error.0);
-                shared.report(PeerEvent::Note(PeerNote::Refused { from: *from, why: why.clone() }));
+                let why = ReceiveError::UnreadableMessage(error);
+                shared.report(PeerEvent::Note(PeerNote::Refused { from: *from, why: why.to_string() }));
                 why
             })?;
             shared.report(PeerEvent::Message { from: *from, message, permit });

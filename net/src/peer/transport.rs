@@ -11,6 +11,7 @@ pub use simulated::{Block, PeerTransport, Target};
 use tonic::transport::Channel;
 
 use super::dial::reason;
+use super::error::PeerRequestError;
 
 /// Why a connection could not be opened.
 #[derive(Debug)]
@@ -32,9 +33,9 @@ impl ConnectError {
 }
 
 impl PeerTransport {
-    /// A channel to `target`. Errors: why there is none, for a log line.
-    pub async fn connect(&self, target: &Target) -> Result<Channel, String> {
-        self.open(target).await.map_err(|error| error.why)
+    /// A channel to `target`.
+    pub async fn connect(&self, target: &Target) -> Result<Channel, PeerRequestError> {
+        self.open(target).await.map_err(|error| PeerRequestError::Connect { why: error.why })
     }
 }
 
@@ -58,7 +59,7 @@ mod real {
     use tonic::codegen::Service;
     use tonic::transport::Endpoint;
 
-    use super::{Channel, ConnectError};
+    use super::{Channel, ConnectError, PeerRequestError};
 
     /// Time limit for the addresses of a member to accept a connection. It is shorter than the limit for the whole
     /// attempt (`CONNECT_TIMEOUT`), so that the error names the addresses that did not respond.
@@ -128,12 +129,11 @@ mod real {
         }
 
         /// Looks up the host of `url`, without a time limit of its own: the resolver has one.
-        /// Errors: why there is no address, for a log line.
-        pub async fn look_up(&self, url: &str) -> Result<Target, String> {
+        pub async fn look_up(&self, url: &str) -> Result<Target, PeerRequestError> {
             let is_port_closed =
                 self.closed_ports.get(url).is_some_and(|is_closed| is_closed.load(Ordering::Relaxed));
             let proxy = self.proxies.as_ref().and_then(|proxies| proxies.get(url));
-            let url = Url::parse(url)?;
+            let url = Url::parse(url).map_err(PeerRequestError::InvalidUrl)?;
             if let Some(proxy) = proxy {
                 return Ok(Target { url, addresses: vec![*proxy], is_port_closed });
             }
@@ -141,7 +141,7 @@ mod real {
                 Vec::new()
             } else {
                 let found = dial::look_up(&url.host, &url.port.to_string()).await;
-                found.map_err(|error| format!("dial tcp: {error}"))?
+                found.map_err(PeerRequestError::LookUp)?
             };
             Ok(Target { url, addresses, is_port_closed })
         }
@@ -154,8 +154,8 @@ mod real {
             endpoint.connect_with_connector(dialer).await.map_err(|error| ConnectError::of(&error))
         }
 
-        /// A channel to `url`, whose host is looked up first. Errors: why there is none, for a log line.
-        pub async fn channel(&self, url: &str) -> Result<Channel, String> {
+        /// A channel to `url`, whose host is looked up first.
+        pub async fn channel(&self, url: &str) -> Result<Channel, PeerRequestError> {
             self.connect(&self.look_up(url).await?).await
         }
 
@@ -296,7 +296,7 @@ mod simulated {
     use tokio::sync::oneshot;
     use tonic::transport::Endpoint;
 
-    use super::{Channel, ConnectError};
+    use super::{Channel, ConnectError, PeerRequestError};
 
     /// How a member connects to others. Clones share their firewall.
     #[derive(Clone, Debug, Default)]
@@ -355,7 +355,7 @@ mod simulated {
             self.firewall.lock().expect("no thread panics while it holds the lock")
         }
 
-        pub async fn look_up(&self, url: &str) -> Result<Target, String> {
+        pub async fn look_up(&self, url: &str) -> Result<Target, PeerRequestError> {
             Ok(Target(url.to_owned()))
         }
 

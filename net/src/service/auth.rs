@@ -183,7 +183,10 @@ auth_service! {
             match self.call(request, to_core).await? {
                 (header, AuthResponse::Token { token, auth_revision }) => {
                     let token = match self.core_handle.signed_tokens() {
-                        Some(tokens) => tokens.sign(&name, auth_revision).map_err(|error| Status::unknown(error.to_string()))?,
+                        Some(tokens) => {
+                            let signed = tokens.sign(&name, auth_revision);
+                            signed.map_err(|error| Status::unknown(error.to_string()))?
+                        }
                         None => {
                             String::from_utf8(token.0.into()).expect("tokens consist of letters and digits")
                         }

@@ -155,13 +155,16 @@ mod tests {
 
     /// A stream whose client has sent renewals of the leases 0 to `count - 1`, and the queue of its node.
     fn stream_of(count: i64, permits: usize) -> (impl Stream<Item = Result<i64, Status>> + Unpin, Inbox) {
-        let (core_handle, inbox) = CoreHandle::new(ServerInfo {
-            cluster_id: ClusterId(1),
-            member_id: MemberId(2),
-            request_bytes_max: 1 << 20,
-            election_timeout_ms: 1_000,
-            wall: WallClock::TRUE,
-        });
+        let (core_handle, inbox) = CoreHandle::new(
+            ServerInfo {
+                cluster_id: ClusterId(1),
+                member_id: MemberId(2),
+                request_bytes_max: 1 << 20,
+                election_timeout_ms: 1_000,
+                wall: WallClock::TRUE,
+            },
+            None,
+        );
         let requests = stream::iter((0..count).map(|id| Ok(pb::LeaseKeepAliveRequest { id })));
         let caller = (Origin::Member, Credentials::None);
         let responses =

@@ -48,7 +48,7 @@ impl Port {
     }
 
     async fn open_with(options: Options) -> Port {
-        let (core_handle, inbox) = CoreHandle::new(fake_node::identity());
+        let (core_handle, inbox) = CoreHandle::new(fake_node::identity(), None);
         core_handle.set_leader_known(true);
         let (node, events) = fake_node::spawn(inbox);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");

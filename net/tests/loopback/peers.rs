@@ -397,9 +397,10 @@ async fn member_list_is_sent_on_request() {
     two.roster.send_replace(Roster { members: vec![member.clone()], ..Roster::default() });
     let (url, _served, _close) = two.serve().await;
     let transport = PeerTransport::default();
-    let list = request_members(&transport, &url, TIMEOUT).await.expect("member 2 responds");
+    let (list, _) = request_members(None, &transport, &url, TIMEOUT).await.expect("member 2 responds");
     assert_eq!((list.cluster_id, list.members), (CLUSTER, vec![member]));
-    let error =
-        request_members(&transport, "http://127.0.0.1:9", TIMEOUT).await.expect_err("the port is closed");
-    assert!(error.contains("refused"), "{error}");
+    let error = request_members(None, &transport, "http://127.0.0.1:9", TIMEOUT)
+        .await
+        .expect_err("the port is closed");
+    assert!(error.to_string().contains("refused"), "{error}");
 }

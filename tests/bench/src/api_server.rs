@@ -106,7 +106,7 @@ impl ControlPlane {
             ..Settings::default()
         };
         let connector = Connector::new(settings).expect("the certificates were written");
-        PeerTransport::secure(connector).channel(&self.url).await.map(Api)
+        PeerTransport::secure(connector).channel(&self.url).await.map(Api).map_err(|error| error.to_string())
     }
 }
 

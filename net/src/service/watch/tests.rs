@@ -86,7 +86,7 @@ async fn requests_are_read_although_responses_are_waiting() {
         election_timeout_ms: 1000,
         wall: WallClock::TRUE,
     };
-    let (core_handle, mut inbox) = CoreHandle::new(identity);
+    let (core_handle, mut inbox) = CoreHandle::new(identity, None);
     let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
     let body = body(&pb::WatchRequest { request_union: Some(progress) });
     let mut codec = tonic_prost::ProstCodec::<(), pb::WatchRequest>::default();

@@ -27,12 +27,9 @@ pub struct CheckpointWriter<D> {
 impl<D: Disk> CheckpointWriter<D> {
     /// Runs until the core loop ends. After a failure, such as a full disk, the writer removes the incomplete file and
     /// reports the failure. The log keeps its entries until a checkpoint succeeds.
-    pub async fn run(self) {
-        self.run_with(Arc::default()).await;
-    }
-
-    /// Like `run`. While `reads_back` is set, a checkpoint counts as written only when it has been read again.
-    pub(crate) async fn run_with(mut self, reads_back: Arc<AtomicBool>) {
+    ///
+    /// While `reads_back` is set, a checkpoint counts as written only when it has been read again.
+    pub async fn run(mut self, reads_back: Arc<AtomicBool>) {
         for op in self.checkpoints.clean_up() {
             // Files that cannot be removed now are removed at the next start.
             self.disk.perform(&op).await.ok();

@@ -5,7 +5,6 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join;
 use holdfast_core::Input;
 use holdfast_core::base::Lsn;
 use holdfast_core::disk::DiskOp;
@@ -68,11 +67,12 @@ pub struct LogWriter<D> {
 }
 
 impl<D: Disk> LogWriter<D> {
-    /// Runs until the core loop ends or the disk fails.
-    pub async fn run(self) {
+    /// Runs the writer together with its remover, and without a scrubber.
+    #[cfg(test)]
+    pub(crate) async fn run_alone(self) {
         let (_, no_requests) = mpsc::unbounded_channel();
         let (remover, removals) = self.remover();
-        join(self.run_with(no_requests, removals), remover.run()).await;
+        futures_util::future::join(self.run(no_requests, removals), remover.run()).await;
     }
 
     pub(crate) fn remover(&self) -> (SegmentRemover<D>, Removals) {
@@ -83,12 +83,8 @@ impl<D: Disk> LogWriter<D> {
         (remover, Removals { requests: sender, ended })
     }
 
-    /// Like `run`, and also responds to a scrubber. The caller runs the remover.
-    pub(crate) async fn run_with(
-        mut self,
-        scrubber: mpsc::UnboundedReceiver<ScrubRequest>,
-        removals: Removals,
-    ) {
+    /// Runs until the core loop ends or the disk fails. The caller runs the remover.
+    pub(crate) async fn run(mut self, scrubber: mpsc::UnboundedReceiver<ScrubRequest>, removals: Removals) {
         if let Err(why) = self.write_all(scrubber, &removals).await {
             // If the loop has already ended, the report is not needed.
             self.events.send(Event::DiskFailed(why)).ok();

@@ -87,7 +87,7 @@ impl Log {
         let spares = create_spares(worker_disk(disk.clone()), spare_requests, work.downgrade());
         let log = Log { disk, work, events, frames: FrameWriter::new(Lsn(0), 0), index: 0, metrics };
         let writers = async move {
-            futures_util::future::join(writer.run(), watermark_writer.run()).await;
+            futures_util::future::join(writer.run_alone(), watermark_writer.run()).await;
         };
         (log, writers, spares)
     }
@@ -361,7 +361,7 @@ async fn failed_checkpoint_leaves_no_file() {
         events: event_sender,
         metrics: metrics().disk,
     };
-    tokio::spawn(writer.run());
+    tokio::spawn(writer.run(Default::default()));
     let bytes = Bytes::from_static(b"state");
     let begin = || CheckpointStep::Begin { index: LogIndex(9), bytes: bytes.clone() };
     let end = || CheckpointStep::End { bytes: bytes.clone() };
@@ -417,7 +417,7 @@ async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
         events: event_sender,
         metrics,
     };
-    tokio::spawn(writer.run());
+    tokio::spawn(writer.run(Default::default()));
 
     tokio::time::sleep(FIRST_PAUSE + Duration::from_millis(10)).await;
     let index = LogIndex(3);

@@ -24,7 +24,7 @@ fn endpoints(node: Node) -> Endpoints {
         election_timeout_ms: 1000,
         wall: holdfast_api::clock::WallClock::TRUE,
     };
-    let (core_handle, mut inbox) = CoreHandle::new(identity);
+    let (core_handle, mut inbox) = CoreHandle::new(identity, None);
     tokio::spawn(async move {
         while let Some(inbound) = inbox.recv().await {
             let Inbound::Call(Call { request, reply, .. }) = inbound else {

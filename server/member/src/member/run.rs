@@ -148,11 +148,11 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     worker::start("guards", move || join(ledger.run(), scrubber.run())).map_err(StartError::Thread)?;
     let (remover, removals) = log.remover();
     worker::start("remover", move || remover.run()).map_err(StartError::Thread)?;
-    worker::start("log", move || log.run_with(scrub_requests, removals)).map_err(StartError::Thread)?;
+    worker::start("log", move || log.run(scrub_requests, removals)).map_err(StartError::Thread)?;
     worker::start("spares", move || create_spares(spares.disk, spares.requests, spares.log))
         .map_err(StartError::Thread)?;
     let watermark = worker::start("watermark", move || watermark.run()).map_err(StartError::Thread)?;
-    worker::start("checkpoint", move || checkpoints.run_with(reads_back)).map_err(StartError::Thread)?;
+    worker::start("checkpoint", move || checkpoints.run(reads_back)).map_err(StartError::Thread)?;
     #[cfg(not(madsim))]
     let published =
         etcd_comparison::start(config, links.service.shared(), &core_handle, &events, &metrics, published)
@@ -215,7 +215,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         open(config, &host, limits, stored).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
-    let (core_handle, calls) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
+    let (core_handle, calls) = CoreHandle::new(server_info(config, identity, clock.wall()), tokens);
     let metrics = new_metrics(config, identity, &core_handle);
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(

@@ -7,7 +7,7 @@ use holdfast_core::base::MemberId;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::request::Member;
 use holdfast_core::wal::Identity;
-use holdfast_net::peer::{PeerTransport, request_members_as};
+use holdfast_net::peer::{PeerTransport, request_members};
 
 use crate::config::ClusterSettings;
 
@@ -43,7 +43,7 @@ pub async fn responding_members(
 async fn ask(member: &Member, own: Identity, transport: &PeerTransport) -> Option<Responder> {
     let urls = member.peer_urls.iter();
     let responses =
-        join_all(urls.map(|url| request_members_as(Some(own.member_id), transport, url, TIMEOUT))).await;
+        join_all(urls.map(|url| request_members(Some(own.member_id), transport, url, TIMEOUT))).await;
 
     let (_, introduction) =
         responses.into_iter().flatten().find(|(list, _)| list.cluster_id == own.cluster_id)?;

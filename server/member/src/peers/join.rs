@@ -18,7 +18,7 @@ use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{MajorityRuns, Start};
 use holdfast_core::request::Member;
 use holdfast_core::wal::Identity;
-use holdfast_net::peer::{MemberList, PeerTransport, request_members};
+use holdfast_net::peer::{MemberList, PeerRequestError, PeerTransport, request_members};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -106,7 +106,7 @@ pub async fn join(settings: &ClusterSettings, transport: &PeerTransport) -> Resu
 }
 
 /// A URL with the result of a request to it.
-type Response<'a> = (&'a str, Result<MemberList, String>);
+type Response<'a> = (&'a str, Result<MemberList, PeerRequestError>);
 
 /// Requests the member list from one URL again and again until `deadline`.
 fn poll<'a>(
@@ -119,7 +119,8 @@ fn poll<'a>(
             sleep(PAUSE).await;
         }
         let time_left = deadline.checked_duration_since(Instant::now())?;
-        Some(((url, request_members(transport, url, time_left).await), false))
+        let response = request_members(None, transport, url, time_left).await;
+        Some(((url, response.map(|(list, _)| list)), false))
     })
 }
 
@@ -146,7 +147,7 @@ async fn decide<'a>(
             Ok(_) if is_first => {
                 warn!(address = url, "a member of the cluster returned an empty member list")
             }
-            Err(error) if is_first => warn!(address = url, error, "failed to get cluster response"),
+            Err(error) if is_first => warn!(address = url, %error, "failed to get cluster response"),
             Ok(_) | Err(_) => {}
         }
         let before = std::mem::replace(&mut result, choose(name, cluster, lists.values().collect()));
@@ -222,19 +223,21 @@ pub async fn check_not_bootstrapped(
     follows_etcd: bool,
 ) -> Result<(), Refusal> {
     let urls = other_urls(cluster, &settings.name);
-    let responses = join_all(urls.iter().map(|url| request_members(transport, url, OBJECTION_TIMEOUT))).await;
-    if responses.iter().flatten().any(|list| has_started(list, member_id)) {
+    let responses =
+        join_all(urls.iter().map(|url| request_members(None, transport, url, OBJECTION_TIMEOUT))).await;
+    let lists = || responses.iter().flatten().map(|(list, _)| list);
+    if lists().any(|list| has_started(list, member_id)) {
         return Err(Refusal::AlreadyStarted(member_id));
     }
     // After `member replace`, the flags still yield the id of the removed member.
-    let replaced = responses.iter().flatten().filter(|list| list.removed.contains(&member_id));
+    let replaced = lists().filter(|list| list.removed.contains(&member_id));
     if let Some(successor) =
         replaced.flat_map(|list| &list.members).find(|member| member.name == settings.name)
     {
         return Err(Refusal::AlreadyStarted(successor.id));
     }
     // The two programs do not begin their logs with the same entries.
-    if follows_etcd && responses.iter().flatten().any(|list| list.has_etcd) {
+    if follows_etcd && lists().any(|list| list.has_etcd) {
         return Err(Refusal::Etcd);
     }
     Ok(())

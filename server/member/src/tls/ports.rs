@@ -51,19 +51,9 @@ impl Secured {
     }
 
     /// Adds the ports with self-signed certificates, which are in the data directory, and starts to check when
-    /// certificates expire.
+    /// certificates expire. Returns what these checks find.
     /// Source: etcd 3.7.4 server/embed/config.go (ClientSelfCert, PeerSelfCert). Of the other TLS flags, only versions
     /// and cipher suites apply to these ports.
-    pub fn add_self_signed(
-        &mut self,
-        security: &Security,
-        listen: &ListenUrls,
-        data_dir: &Path,
-    ) -> Result<(), TlsError> {
-        self.complete(security, listen, data_dir).map(drop)
-    }
-
-    /// Like `add_self_signed`, and returns what the checks find.
     pub(crate) fn complete(
         &mut self,
         security: &Security,

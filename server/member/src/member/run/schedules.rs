@@ -45,7 +45,12 @@ impl RunningMember {
         let Assembled { core_handle, events, core, inbox, writers, guards, .. } = assembled;
         let Writers { log, spares, watermark, checkpoints } = writers;
         let spares = create_spares(spares.disk, spares.requests, spares.log);
-        let workers = vec![spawn(log.run()), spawn(spares), spawn(watermark.run()), spawn(checkpoints.run())];
+        let workers = vec![
+            spawn(log.run_alone()),
+            spawn(spares),
+            spawn(watermark.run()),
+            spawn(checkpoints.run(Default::default())),
+        ];
         // The guards need timers, so they only keep their queues open.
         let core = spawn(async move {
             let _guards = guards;

@@ -9,7 +9,7 @@ const STARTED: bool = true;
 const UNSTARTED: bool = false;
 
 /// The list of `a`, `b` and perhaps a member at `c`, with its id and whether it has started.
-fn list(at_c: Option<(u64, bool)>, removed: &[u64]) -> Result<MemberList, String> {
+fn list(at_c: Option<(u64, bool)>, removed: &[u64]) -> Result<MemberList, PeerRequestError> {
     let member = |host: &str, (id, is_started): (u64, bool)| Member {
         id: MemberId(id),
         name: if is_started { host.to_owned() } else { String::new() },
@@ -48,7 +48,7 @@ async fn list_without_the_addition_is_not_final() {
     let before = || list(None, &[]);
     let after = || list(Some((3, UNSTARTED)), &[]);
     assert_eq!(outcome(vec![(0, ("a", before())), (700, ("b", after()))]).await, (Ok(3), 700));
-    let down = || Err("connection refused".to_owned());
+    let down = || Err(PeerRequestError::Timeout);
     let later = vec![(0, ("a", before())), (0, ("b", down())), (9000, ("a", after()))];
     assert_eq!(outcome(later).await, (Ok(3), 9000));
 }
