@@ -494,7 +494,7 @@ fn other_settings_change_the_outcome() {
 fn settings_that_do_not_fit_are_refused() {
     let refusal =
         |variation| parse(CUT_OFF.to_owned()).with(variation).expect_err("it is refused").to_string();
-    assert!(refusal(Variation { members: Some(1), ..Variation::default() }).starts_with("incident.toml:3: "));
+    assert!(refusal(Variation { members: Some(1), ..Variation::default() }).starts_with("incident.toml:5: "));
     assert_eq!(
         refusal(Variation { election_ns: Some(1), ..Variation::default() }),
         "incident.toml:9: an election timeout must be 5 to 1000 heartbeats of 100 ms"
