@@ -15,6 +15,7 @@ const CORE: Floors = &[
         "byte_queue",
         "codec",
         "disk",
+        "encoded",
         "footprint",
         "holdings",
         "memory",

@@ -57,7 +57,7 @@ const REPORT: &str = "report";
 
 /// All libraries that the core may use. None of them does I/O, waits, starts threads or reads a clock.
 const CORE_LIBRARIES: &[&str] =
-    &["bytes", "crc32c", "protobuf", "raft", "rand", "rand_chacha", "sha1", "slog"];
+    &["bytes", "crc32c", "protobuf", "raft", "rand", "rand_chacha", "serde", "sha1", "slog"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -5,6 +5,7 @@
 
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 
 use crate::apply::action_of;
 use crate::base::{LeaseId, MemberId};
@@ -24,7 +25,7 @@ use crate::status::Status;
 use crate::txn::{is_read_only, is_serializable, quota_cost_bytes};
 
 /// Settings of a member for the requests that it accepts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AdmitConfig {
     /// The limits of a txn.
     pub limits: RequestLimits,

@@ -33,6 +33,7 @@ mod stream;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 pub use self::halt::Halt;
 pub use self::limits::Limits;
@@ -40,6 +41,7 @@ pub use self::note::{EndedLease, IntegrityCheck, Note};
 pub use self::stream::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
 use crate::base::{Instant, LogIndex, Lsn, MemberId, StreamId, WaiterId};
 pub use crate::checkpoint::CheckpointStep;
+use crate::encoded;
 use crate::introduction::Introduction;
 use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
@@ -49,7 +51,7 @@ use crate::stamp::ClientAddress;
 use crate::status::Status;
 
 /// Something that has happened, reported to the node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A client's request. The node responds with exactly one `Effect::Reply`, unless `Abandon` comes first. The
@@ -64,11 +66,15 @@ pub enum Input {
 
     /// A message from another member, whose identity the connection has verified. Messages may be late, duplicated,
     /// reordered or lost.
-    Peer { from: MemberId, message: PeerMessage },
+    Peer {
+        from: MemberId,
+        #[serde(with = "encoded")]
+        message: PeerMessage,
+    },
     /// Another member, whose identity the connection has verified, has introduced itself.
-    Introduced(Box<Introduction>),
+    Introduced(#[serde(with = "encoded")] Box<Introduction>),
     /// A member of this cluster has expected another one at this address, and has introduced itself to that one.
-    MistakenForAnother(Box<Introduction>),
+    MistakenForAnother(#[serde(with = "encoded")] Box<Introduction>),
     /// Messages recently sent to `member` were lost, or may have been.
     Unreachable { member: MemberId },
     /// The connections with this member have closed, and it refuses new ones. If it leads after the inputs of this
@@ -87,7 +93,7 @@ pub enum Input {
     /// Completes `Effect::Checkpoint`. Unless `ok`, the step has failed, for instance because the disk is full.
     Checkpointed { ok: bool },
     /// Completes `Effect::ReadCheckpoint`. The node halts if these are not the bytes that it has written.
-    CheckpointRead(Bytes),
+    CheckpointRead(#[serde(with = "encoded")] Bytes),
     /// Completes `Effect::StoreLedger`.
     LedgerStored,
     /// Completes `Effect::HashPassword`.
@@ -106,7 +112,7 @@ pub enum Input {
     ProgramMemory(ProgramMemory),
     /// An operator has replaced the [`quotas`](crate::quotas) for prefixes. The earlier rules apply until the node has
     /// counted the new groups.
-    PrefixQuotas(Arc<QuotaRules>),
+    PrefixQuotas(#[serde(with = "encoded")] Arc<QuotaRules>),
     /// An operator has given up what the [`Doubt`](crate::ledger::Doubt) with this id protects.
     LossAccepted(u64),
 
@@ -208,7 +214,7 @@ pub enum Eviction {
 pub const UNREAD_NS: u64 = 2_000_000_000;
 
 /// `age_ns` ago, the store of this member was at `revision` or at a later one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastRevision {
     /// How long ago the moment was.
     pub age_ns: u64,
@@ -217,7 +223,7 @@ pub struct PastRevision {
 }
 
 /// The last size of the database that an earlier run reported, as in `Node::gauges`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastSize {
     /// `Node::epoch` of that run.
     pub epoch: u64,
@@ -226,7 +232,7 @@ pub struct PastSize {
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EtcdDifference {
     /// It has another list of members.
     Members,

@@ -4,9 +4,11 @@
 //! They are reads like any other, and no answer takes more work than a turn may.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::auth::Principal;
 use crate::base::{Key, KeyRange, Revision};
+use crate::encoded;
 use crate::seen::HistoryId;
 use crate::stamp::{AdminChange, Author, Beginning, Stamp, Stamps, UnknownTime};
 use crate::state::{STAMPS_SINCE, State};
@@ -22,10 +24,18 @@ pub const ASKED_MAX: usize = 1000;
 pub const CLOCK_DIFFERENCE_MS_MAX: i64 = 60_000;
 
 /// A question about changes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangesQuery {
     /// The stamps of changes within a range, which the user must be allowed to read. Only root learns their authors.
-    Stamps { key: Bytes, range_end: Bytes, changes: Vec<(Bytes, Revision)>, is_linearizable: bool },
+    Stamps {
+        #[serde(with = "encoded")]
+        key: Bytes,
+        #[serde(with = "encoded")]
+        range_end: Bytes,
+        #[serde(with = "encoded")]
+        changes: Vec<(Bytes, Revision)>,
+        is_linearizable: bool,
+    },
     /// The times of revisions, for root.
     Times(Vec<Revision>),
     /// The last revision at or before a time, for any user. If the log does not reach that time yet, the leader is asked
@@ -74,7 +84,7 @@ pub struct TimeInLog {
 }
 
 /// Identifies the trail of a cluster. Ids repeat after a reinstall, but the first time of the log does not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrailId {
     pub began_ms: u64,
     pub history: u64,
@@ -199,7 +209,7 @@ pub fn revision_at(state: &State, unix_ms: i64) -> Result<Revision, UnknownTime>
 }
 
 /// A place in the trail: the next change of each kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub revision: Revision,
     /// The number of the change within its revision.

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::base::{KeyRange, LeaseId};
 use crate::keyset::KeySet;
@@ -16,7 +17,7 @@ use crate::request::{
 use crate::status::Status;
 
 /// Limits of a member for requests. Checked before a request is proposed, and never when it is applied.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct RequestLimits {
     /// The maximum number of compares, and of operations in either branch, in a txn with its nested txns
     /// (`--max-txn-ops`).

@@ -12,6 +12,7 @@ pub use crate::auth::{AuthChange, decode_permission, encode_permission};
 use crate::base::{LeaseId, LogIndex, MemberId, Term};
 use crate::cluster_version::ClusterVersion;
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::encoded::{Encoded, bytes_of};
 pub use crate::lease::LeaseCheckpoint;
 use crate::request::{
     Alarm, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest, RangeRequest,
@@ -443,6 +444,17 @@ fn sort_target_number(target: SortTarget) -> i32 {
         SortTarget::Mod => 3,
         SortTarget::Value => 4,
         SortTarget::Unknown(n) => n,
+    }
+}
+
+/// An input may be too deep for the log, since the node refuses it only afterwards.
+impl Encoded for TxnRequest {
+    fn to_bytes(&self) -> Bytes {
+        bytes_of(|e| encode_txn(e, self))
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        decode_txn(&mut Decoder(bytes), 2 * TXN_DEPTH_MAX)
     }
 }
 

@@ -158,6 +158,7 @@ pub mod watch;
 pub mod work;
 
 mod byte_queue;
+mod encoded;
 mod footprint;
 mod keyset;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
 use crate::base::{ClusterId, MemberId};
@@ -61,7 +62,7 @@ impl ConfChangeKind {
 }
 
 /// The initial members of a new cluster. Used only while the data directory is empty; afterwards the log has them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bootstrap {
     /// `--initial-cluster-token`.
     pub token: String,

@@ -3,6 +3,8 @@
 //! There are three rules. The data has its quota. A reserve keeps the way out open. Clients share all the rest, and
 //! when that is used up, the one that holds most is refused.
 
+use serde::{Deserialize, Serialize};
+
 /// A client that holds no more than this is not refused for the memory of others.
 pub const MODEST_BYTES: u64 = 64 << 10;
 
@@ -237,7 +239,7 @@ pub struct MemoryAccount {
 }
 
 /// The memory outside of the node, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramMemory {
     /// The connections of clients, and their open calls and streams.
     pub connection_bytes: u64,

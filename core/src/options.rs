@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::boundary::PastSize;
+use crate::encoded;
 use crate::quotas::QuotaRules;
 use crate::sizes::Sizes;
 
@@ -18,7 +20,7 @@ use crate::sizes::Sizes;
 ///
 /// let options = Options { memory_limit_bytes: Some(1 << 30), ..Options::default() };
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
     /// The memory that the process may have. The node refuses the writes, watchers and responses that would not fit,
     /// see [`memory`](crate::memory). Default: no limit, since only the program can find it out.
@@ -40,6 +42,7 @@ pub struct Options {
     pub free_space_retention_ns: Option<u64>,
 
     /// The first [`quotas`](crate::quotas) for prefixes. Default: none.
+    #[serde(with = "encoded")]
     pub prefix_quotas: Option<Arc<QuotaRules>>,
 
     /// The node does not hold two states when it receives a snapshot, but reads it back from its file. Default: true.
@@ -69,6 +72,7 @@ pub struct Options {
     pub keeps_ledger: bool,
 
     /// With `keeps_ledger`: the contents of the [`ledger`](crate::ledger), if that file exists.
+    #[serde(with = "encoded")]
     pub ledger: Option<Bytes>,
 
     /// With `keeps_ledger`: the [`Doubt`](crate::ledger::Doubt) that an operator has given up before this start.
@@ -85,6 +89,7 @@ pub struct Options {
     pub reports_applied_entries: bool,
 
     #[doc(hidden)]
+    #[serde(skip)]
     pub testing: TestOptions,
 }
 

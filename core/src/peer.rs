@@ -15,6 +15,7 @@ use crate::base::{LeaseId, LogIndex, MemberId, WaiterId};
 use crate::cluster_version::ClusterVersion;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::command::{decode_version, encode_version};
+use crate::encoded::Encoded;
 use crate::request::{Identity, Member};
 use crate::status::Status;
 
@@ -482,6 +483,16 @@ fn decode_raft(d: &mut Decoder) -> Result<Message, DecodeError> {
         m.mut_snapshot().set_metadata(metadata);
     }
     Ok(m)
+}
+
+impl Encoded for PeerMessage {
+    fn to_bytes(&self) -> Bytes {
+        self.encode()
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        PeerMessage::decode(bytes)
+    }
 }
 
 #[cfg(test)]

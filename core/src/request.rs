@@ -18,14 +18,16 @@ pub use response::{
 // A type alias would warn its users, but programs could not import variants through it.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 pub use crate::base::{Alarm, Header};
 use crate::base::{LeaseId, MemberId};
 use crate::changes::ChangesQuery;
+use crate::encoded;
 pub use crate::members::Member;
 
 /// The sort order of a range's response.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SortOrder {
     /// Ascending by key if that is the target, and otherwise as `Ascend`.
     #[default]
@@ -50,7 +52,7 @@ impl From<i32> for SortOrder {
 }
 
 /// The field that a range's response is sorted by.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SortTarget {
     /// The key.
     #[default]
@@ -81,11 +83,13 @@ impl From<i32> for SortTarget {
 }
 
 /// etcd's RangeRequest. `KeyRange::new` describes `key` and `range_end`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeRequest {
     /// The first key of the range.
+    #[serde(with = "encoded")]
     pub key: Bytes,
     /// The end of the range; empty for a single key.
+    #[serde(with = "encoded")]
     pub range_end: Bytes,
     /// The most keys to return; 0 for all.
     pub limit: i64,
@@ -112,11 +116,13 @@ pub struct RangeRequest {
 }
 
 /// A request to create or change a key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRequest {
     /// The key, which must not be empty.
+    #[serde(with = "encoded")]
     pub key: Bytes,
     /// The new value.
+    #[serde(with = "encoded")]
     pub value: Bytes,
     /// The lease with which the key ends; 0 for none.
     pub lease: LeaseId,
@@ -129,11 +135,13 @@ pub struct PutRequest {
 }
 
 /// A request to delete the keys in a range.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRangeRequest {
     /// The first key of the range.
+    #[serde(with = "encoded")]
     pub key: Bytes,
     /// The end of the range; empty for a single key.
+    #[serde(with = "encoded")]
     pub range_end: Bytes,
     /// Return the deleted keys.
     pub prev_kv: bool,
@@ -263,7 +271,7 @@ pub struct Compare {
 }
 
 /// A request to remove the history before a revision.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactRequest {
     /// The oldest revision that stays readable.
     pub revision: i64,
@@ -272,7 +280,7 @@ pub struct CompactRequest {
 }
 
 /// A request for a new lease.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseGrantRequest {
     /// 0: the server chooses the id.
     pub id: LeaseId,
@@ -281,7 +289,7 @@ pub struct LeaseGrantRequest {
 }
 
 /// A unary request of a client. (Watches are streams: see `StreamOp`.)
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Request {
     /// Read keys.
@@ -291,7 +299,7 @@ pub enum Request {
     /// Delete keys.
     DeleteRange(DeleteRangeRequest),
     /// Execute a transaction.
-    Txn(TxnRequest),
+    Txn(#[serde(with = "encoded")] TxnRequest),
     /// Remove old revisions.
     Compact(CompactRequest),
     /// Create a lease.
@@ -360,7 +368,7 @@ impl Request {
 }
 
 /// What a `Request::Downgrade` does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DowngradeAction {
     /// Check whether the cluster can be downgraded to the version.
     Validate,

@@ -1,42 +1,58 @@
 //! The exact recording of a node: the files that it has started from, and every input since. The core is deterministic,
 //! so a replay repeats each turn.
 //!
-//! Shape: `MAGIC`, then frames. A frame has its length and its CRC-32C, both u32 and little endian, and contains whole
-//! records. The records are an `Opening`, the chunks of the files, and then for each turn its inputs and a digest of
-//! its effects. The inputs are recorded before the turn, so the turn in which a node panics is the last record.
+//! Shape: `FIRST_LINE`, then frames. A frame has its length and its CRC-32C, both u32 and little endian, and contains
+//! whole `Record`s in postcard's encoding. That follows the types of the core, so only the same release can read it.
 
-mod codec;
 mod digest;
-mod inputs;
 mod replay;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use std::borrow::Cow;
+
+use bytes::Bytes;
 use holdfast_core::base::Instant;
-use holdfast_core::codec::Encoder;
 use holdfast_core::recover::Listed;
 use holdfast_core::{Boot, Bootstrap, Config, Effect, Input, Limits, Node, Options, Start};
+use serde::{Deserialize, Serialize};
 
-use codec::Codec;
 pub use replay::{Ending, Replay, ReplayError};
 
-/// The first line of a recording, which tells people who find the file what it contains.
-const MAGIC: &[u8] = b"Holdfast recording 1. This file contains keys, values, passwords and tokens.\n";
+/// The release that writes and reads recordings.
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// It tells people who find the file what it contains.
+const FIRST_LINE: &str = concat!(
+    "Holdfast recording ",
+    env!("CARGO_PKG_VERSION"),
+    ". This file contains keys, values, passwords and tokens.\n"
+);
 
 const FRAME_HEADER_BYTES: usize = 8;
 
-/// The first byte of each kind of record.
-const OPENING: u8 = 1;
-const CHUNK: u8 = 2;
-const INPUTS: u8 = 4;
-const DIGEST: u8 = 5;
-const FULL: u8 = 6;
+/// The parts of a recording, in their order. `Inputs` and `Digest` repeat for each turn.
+#[derive(Serialize, Deserialize)]
+enum Record<'a> {
+    /// With the files that recovery has listed.
+    Opening(Box<Opening>, Cow<'a, [Listed]>),
+    Chunk {
+        path: Cow<'a, str>,
+        offset: u64,
+        bytes: Cow<'a, [u8]>,
+    },
+    /// They are recorded before the turn, so the turn in which a node panics is the last record.
+    Inputs {
+        now_ns: u64,
+        inputs: Cow<'a, [Input]>,
+    },
+    /// The digest of the turn's effects.
+    Digest(u64),
+    /// The recording has reached its limit.
+    Full,
+}
 
 /// Everything with which a node is opened, besides its files.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Opening {
-    /// The release of Holdfast.
-    pub version: String,
     pub config: Config,
     /// The limits with which the files are read.
     pub recovery_limits: Limits,
@@ -59,16 +75,7 @@ impl Opening {
             Start::New(bootstrap) => Some(bootstrap),
             Start::Join => None,
         };
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        Opening {
-            version,
-            config,
-            recovery_limits,
-            bootstrap,
-            forces_new_cluster,
-            seed,
-            options: Options::minimal(),
-        }
+        Opening { config, recovery_limits, bootstrap, forces_new_cluster, seed, options: Options::minimal() }
     }
 
     /// Opens the node, at the time 0, with what recovery has found. The server and a replay both do it in this way.
@@ -90,7 +97,7 @@ impl Opening {
 #[derive(Debug)]
 pub struct Recorder {
     /// The frame that has not been taken, beginning with space for its header.
-    frame: BytesMut,
+    frame: Vec<u8>,
     taken_bytes: u64,
     bytes_max: u64,
     is_full: bool,
@@ -99,41 +106,37 @@ pub struct Recorder {
 impl Recorder {
     /// Returns the recorder, and the first bytes of the file. `files`: those that recovery has listed.
     pub fn new(opening: &Opening, files: &[Listed], bytes_max: u64) -> (Recorder, Bytes) {
-        let frame = BytesMut::zeroed(FRAME_HEADER_BYTES);
-        let mut recorder = Recorder { frame, taken_bytes: MAGIC.len() as u64, bytes_max, is_full: false };
-        recorder.record(OPENING, |e| {
-            opening.put(e);
-            codec::put_list(files, e);
-        });
-        (recorder, Bytes::from_static(MAGIC))
+        let frame = vec![0; FRAME_HEADER_BYTES];
+        let mut recorder =
+            Recorder { frame, taken_bytes: FIRST_LINE.len() as u64, bytes_max, is_full: false };
+        recorder.record(&Record::Opening(Box::new(opening.clone()), files.into()));
+        (recorder, FIRST_LINE.into())
     }
 
     /// Records a part of a file, before the first turn. Parts that are left out contain zeros.
     pub fn chunk(&mut self, path: &str, offset: u64, bytes: &[u8]) {
         if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            self.record(CHUNK, |e| {
-                e.str(path).u64(offset).bytes(&bytes[..=last]);
-            });
+            self.record(&Record::Chunk { path: path.into(), offset, bytes: bytes[..=last].into() });
         }
     }
 
     /// Call it before each turn.
     pub fn inputs(&mut self, now: Instant, inputs: &[Input]) {
-        self.record(INPUTS, |e| codec::put_list(inputs, e.u64(now.0)));
+        self.record(&Record::Inputs { now_ns: now.0, inputs: inputs.into() });
     }
 
     /// Call it after each turn.
     pub fn effects(&mut self, effects: &[Effect]) {
         if !self.is_full {
             // This record may exceed the limit, since a turn without it would seem to be one that has panicked.
-            Encoder(&mut self.frame).u8(DIGEST).u64(digest::of(effects));
+            self.append(&Record::Digest(digest::of(effects)));
         }
     }
 
     /// Ends the recording, which then says that the node has continued.
     pub fn stop(&mut self) {
         if !std::mem::replace(&mut self.is_full, true) {
-            self.frame.put_u8(FULL);
+            self.append(&Record::Full);
         }
     }
 
@@ -152,21 +155,26 @@ impl Recorder {
         if self.pending_bytes() == 0 {
             return Bytes::new();
         }
-        let mut frame = std::mem::replace(&mut self.frame, BytesMut::zeroed(FRAME_HEADER_BYTES));
+        let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER_BYTES]);
         let (header, records) = frame.split_at_mut(FRAME_HEADER_BYTES);
         let length = u32::try_from(records.len()).expect("`record` limits a frame");
         header[..4].copy_from_slice(&length.to_le_bytes());
         header[4..].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
         self.taken_bytes += frame.len() as u64;
-        frame.freeze()
+        frame.into()
     }
 
-    fn record(&mut self, kind: u8, put: impl FnOnce(&mut Encoder<'_>)) {
+    fn append(&mut self, record: &Record<'_>) {
+        postcard::to_extend(record, &mut self.frame).expect("all lists have a known length");
+    }
+
+    /// Appends a record, or ends the recording if that would exceed its limit.
+    fn record(&mut self, record: &Record<'_>) {
         if self.is_full {
             return;
         }
         let before = self.frame.len();
-        put(Encoder(&mut self.frame).u8(kind));
+        self.append(record);
         // The reserve is for the digest of a turn, and for the record that ends the recording in a frame of its own.
         let bytes = self.frame.len() as u64 + 32;
         if self.taken_bytes + bytes > self.bytes_max || bytes > u32::MAX.into() {

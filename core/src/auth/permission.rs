@@ -3,12 +3,14 @@
 use std::fmt;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::encoded;
 
 /// A password, its hash, or a token. Debug output hides it.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Secret(pub Bytes);
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Secret(#[serde(with = "encoded")] pub Bytes);
 
 impl Secret {
     pub fn new(text: impl Into<Bytes>) -> Secret {
@@ -31,7 +33,7 @@ pub struct Identity {
 }
 
 /// What a permission allows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PermissionKind {
     #[default]
     Read,
@@ -64,10 +66,12 @@ impl From<PermissionKind> for i32 {
 }
 
 /// A permission for a range of keys. `KeyRange::new` describes `key` and `range_end`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permission {
     pub kind: PermissionKind,
+    #[serde(with = "encoded")]
     pub key: Bytes,
+    #[serde(with = "encoded")]
     pub range_end: Bytes,
 }
 

@@ -1,8 +1,10 @@
 //! The bounds for the work of a turn.
 
+use serde::{Deserialize, Serialize};
+
 /// Bounds for the work of one turn and for memory. They differ between members, so applying an entry must not depend on
 /// them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Limits {
     /// Units of work in one turn, separately for applying, renewing leases, starting reads, continuing reads, watching
     /// and compacting. A unit is a visited key, or a kibibyte of keys and values. `Node::turn_work` counts them.

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::base::{KeyValue, WatchId};
+use crate::encoded;
 use crate::request::Credentials;
 
 /// An operation of a client on its watch stream.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum StreamOp {
     /// The credentials of the client; if sent at all, the first operation. They are used to authorize each watcher when
@@ -29,11 +31,13 @@ pub enum StreamOp {
 }
 
 /// A request for a new watcher: etcd's `WatchCreateRequest`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchCreate {
     /// `KeyRange::new` describes `key` and `range_end`.
+    #[serde(with = "encoded")]
     pub key: Bytes,
     /// The end of the range; empty for a single key.
+    #[serde(with = "encoded")]
     pub range_end: Bytes,
     /// The first revision whose events are delivered. 0: the next one.
     pub start_revision: i64,

@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use super::{Introduction, Recollection, Runs};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::encoded::Encoded;
 use crate::ledger::{Cause, Sighting};
 use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
@@ -141,4 +142,14 @@ fn decode_position(d: &mut Decoder) -> Result<Position, DecodeError> {
 fn decode_term(d: &mut Decoder) -> Result<Term, DecodeError> {
     let term = d.u64()?;
     if term < NUMBER_MAX { Ok(Term(term)) } else { Err(DecodeError("a term is out of range")) }
+}
+
+impl Encoded for Box<Introduction> {
+    fn to_bytes(&self) -> Bytes {
+        self.encode()
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        Introduction::decode(bytes).map(Box::new)
+    }
 }

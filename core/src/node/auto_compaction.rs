@@ -9,13 +9,15 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Proposals, Turn, View};
 use crate::base::{Instant, Revision};
 use crate::boundary::{Note, PastRevision};
 use crate::command::Action;
 
 /// The history that is kept (`--auto-compaction-mode`, `--auto-compaction-retention`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AutoCompaction {
     /// Keep everything that is younger than this.

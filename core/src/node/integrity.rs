@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::requests::HashResult;
 use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};
@@ -23,7 +25,7 @@ use crate::request::Alarm;
 use crate::state::{HASHES_SINCE, State};
 
 /// Which comparisons are made, and when.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IntegrityChecks {
     /// Compare before a restarted member serves clients (`--feature-gates=InitialCorruptCheck`).
     pub initial: bool,

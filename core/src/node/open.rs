@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use raft::eraftpb::ConfState;
+use serde::{Deserialize, Serialize};
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
 use super::figures::EMPTY_BYTES;
@@ -33,7 +34,7 @@ use crate::watch::{WatchConfig, WatchHub};
 use crate::work::TurnWork;
 
 /// Settings of a member, read once when it starts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
     /// `--name`.
     pub name: String,

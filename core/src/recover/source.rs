@@ -1,9 +1,10 @@
 //! How recovery reads the files of a member directory.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 /// A file in the member directory: its path, with `/`, and its length.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Listed {
     /// The path within the member directory.
     pub path: String,

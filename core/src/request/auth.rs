@@ -1,12 +1,15 @@
 //! Requests for users and roles, and the credentials of clients.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::encoded;
 
 pub use crate::auth::{Identity, Permission, PermissionKind, Secret};
 
 /// The credentials that the connection or the metadata of a request contains. Ignored while auth is off. If there are
 /// several, the program passes a token rather than a certificate.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Credentials {
     /// The client has sent none.
@@ -21,7 +24,7 @@ pub enum Credentials {
 }
 
 /// The requests of etcd's Auth service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AuthRequest {
     /// Turn authentication on.
@@ -57,7 +60,13 @@ pub enum AuthRequest {
     /// Let a role read or write a range of keys.
     RoleGrantPermission { role: String, permission: Option<Permission> },
     /// Take the permission for exactly this range from a role.
-    RoleRevokePermission { role: String, key: Bytes, range_end: Bytes },
+    RoleRevokePermission {
+        role: String,
+        #[serde(with = "encoded")]
+        key: Bytes,
+        #[serde(with = "encoded")]
+        range_end: Bytes,
+    },
 }
 
 /// Longest password that bcrypt accepts, in bytes.

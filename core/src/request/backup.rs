@@ -1,5 +1,7 @@
 //! The parts of a backup, as clients request and receive them. `backup` makes them, and restores a state from them.
 
+use serde::{Deserialize, Serialize};
+
 use crate::auth::AuthBackup;
 use crate::base::{Alarm, LogIndex, MemberId, Term};
 use crate::lease::LeaseRecord;
@@ -30,7 +32,7 @@ pub struct Backup {
 }
 
 /// A request for a chunk of a backup's key history.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryRequest {
     /// The revision of the backup.
     pub revision: i64,

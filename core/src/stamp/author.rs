@@ -5,6 +5,7 @@ use core::net::{IpAddr, SocketAddr};
 use std::fmt;
 
 use bytes::BufMut;
+use serde::{Deserialize, Serialize};
 
 use crate::base::LeaseId;
 use crate::codec::{DecodeError, put_short, take, take_short};
@@ -16,7 +17,7 @@ pub(super) const NAME_BYTES_MAX: usize = 256;
 pub(super) const SHORTENED: &str = "…";
 
 /// Where a request has come from, as the member saw it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ClientAddress {
     /// The other end of a connection.

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 
 use crate::base::{ClusterId, Lsn, MemberId};
 use crate::disk::BLOCK_LEN;
@@ -20,7 +21,7 @@ pub const FORMAT: u32 = 1;
 const CHECKED_LEN: usize = 60;
 
 /// The member that a log or checkpoint belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The id of its cluster.
     pub cluster_id: ClusterId,

@@ -81,7 +81,8 @@ fn replay_answers_reads_at_any_turn_and_ends_where_the_file_does() {
     server.terminate();
     let file = path_in(scratch.path(), &format!("recordings/{}-1.recording", server.name()));
     let bytes = std::fs::read(&file).expect("it was written");
-    assert!(bytes.len() <= 100_000 && bytes.starts_with(b"Holdfast recording 1. This file contains keys"));
+    let first_line = format!("Holdfast recording {}. This file contains keys", env!("CARGO_PKG_VERSION"));
+    assert!(bytes.len() <= 100_000 && bytes.starts_with(first_line.as_bytes()));
 
     let (code, text) = simulate(&["recording", &file, "--get", "dir/", "--prefix"]);
     assert!(code == Some(0) && text.contains("the member has continued"), "{text}");

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Read};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use holdfast_core::base::Instant;
-use holdfast_core::codec::{DecodeError, Decoder};
+use holdfast_core::codec::Decoder;
 use holdfast_core::node::BootError;
-use holdfast_core::recover::{Listed, ReadWith, RecoverError, Recovered};
+use holdfast_core::recover::{ReadWith, RecoverError, Recovered};
 use holdfast_core::request::RangeRequest;
 use holdfast_core::{Credentials, Effect, Effects, Input, Node, Request, Response, Status, WaiterId};
 use thiserror::Error;
 
-use super::codec::Codec;
-use super::{CHUNK, DIGEST, FRAME_HEADER_BYTES, FULL, INPUTS, MAGIC, OPENING, Opening, digest};
+use super::{FIRST_LINE, FRAME_HEADER_BYTES, Opening, RELEASE, Record, digest};
 
 /// Limits that no member reaches. They keep calculations from overflowing, and a read from using up the memory.
 const FILE_BYTES_MAX: u64 = 1 << 48;
@@ -25,8 +24,12 @@ const ELECTION_NS_MAX: u64 = 1 << 48;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReplayError {
-    #[error("it is not a recording of this release; `holdfast --recording-dir` writes one")]
+    #[error("it is not a recording; `holdfast --recording-dir` writes one")]
     NoRecording,
+    #[error(
+        "it is a recording of another release than {RELEASE}; replay it with the holdfast-sim of that release"
+    )]
+    OtherRelease,
     #[error(
         "it ends before the first turn: it is cut, or --recording-bytes was smaller than the member's data"
     )]
@@ -56,16 +59,16 @@ pub enum Ending {
 /// Reads the records of a file, one frame at a time.
 struct Records<R> {
     file: R,
-    frame: Decoder,
+    /// The rest of the current frame.
+    frame: Bytes,
     /// Those of the current frame, and of the next one.
     offset: u64,
     next_offset: u64,
 }
 
 impl<R: Read> Records<R> {
-    /// The first byte of the next record, which `frame` then begins with.
-    fn peek(&mut self) -> io::Result<Result<u8, Ending>> {
-        if self.frame.0.is_empty() {
+    fn next(&mut self) -> io::Result<Result<Record<'static>, Ending>> {
+        if self.frame.is_empty() {
             self.offset = self.next_offset;
             let header = self.read(FRAME_HEADER_BYTES as u64)?;
             if header.is_empty() {
@@ -74,12 +77,18 @@ impl<R: Read> Records<R> {
             let mut header = Decoder(header);
             let (Ok(length), Ok(crc)) = (header.u32(), header.u32()) else { return Ok(Err(self.damaged())) };
             let records = self.read(length.into())?;
-            if records.is_empty() || records.len() != length as usize || crc32c::crc32c(&records) != crc {
+            if records.len() != length as usize || crc32c::crc32c(&records) != crc {
                 return Ok(Err(self.damaged()));
             }
-            self.frame = Decoder(records);
+            self.frame = records;
         }
-        Ok(Ok(self.frame.0[0]))
+
+        let Ok((record, rest)) = postcard::take_from_bytes(&self.frame) else {
+            return Ok(Err(self.damaged()));
+        };
+        let length = self.frame.len() - rest.len();
+        self.frame.advance(length);
+        Ok(Ok(record))
     }
 
     /// Reads `length` bytes, or fewer at the end. Memory grows only with the bytes that exist.
@@ -87,12 +96,6 @@ impl<R: Read> Records<R> {
         let mut bytes = Vec::new();
         self.next_offset += self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
         Ok(bytes.into())
-    }
-
-    /// Decodes the record whose first byte `peek` has returned.
-    fn take<T: Codec>(&mut self) -> Result<T, Ending> {
-        let decoded: Result<T, DecodeError> = self.frame.u8().and_then(|_| T::get(&mut self.frame));
-        decoded.map_err(|_| self.damaged())
     }
 
     fn damaged(&self) -> Ending {
@@ -105,6 +108,8 @@ pub struct Replay<R> {
     pub opening: Opening,
     node: Node,
     records: Records<R>,
+    /// A record that has been read, and belongs to a later step.
+    next: Option<Record<'static>>,
     /// The number of turns that have begun, and the time of the last one.
     turns: u64,
     now: Instant,
@@ -115,38 +120,35 @@ pub struct Replay<R> {
 impl<R: Read> Replay<R> {
     /// Reads the recorded files, and opens the node.
     pub fn open(file: R) -> Result<Replay<R>, ReplayError> {
-        let mut records = Records { file, frame: Decoder(Bytes::new()), offset: 0, next_offset: 0 };
-        if records.read(MAGIC.len() as u64)? != MAGIC {
-            return Err(ReplayError::NoRecording);
-        }
-        if records.peek()? != Ok(OPENING) {
-            return Err(ReplayError::NoTurn);
-        }
-        let (opening, listing): (Opening, Vec<Listed>) =
-            records.take().map_err(|_| ReplayError::NoRecording)?;
+        let mut records = Records { file, frame: Bytes::new(), offset: 0, next_offset: 0 };
+        check_first_line(&records.read(FIRST_LINE.len() as u64)?)?;
+
+        let Ok(Record::Opening(opening, listing)) = records.next()? else { return Err(ReplayError::NoTurn) };
         if !is_plausible(&opening) || listing.iter().any(|file| file.len > FILE_BYTES_MAX) {
             return Err(ReplayError::NoRecording);
         }
+
         let mut chunks: BTreeMap<String, BTreeMap<u64, Bytes>> = BTreeMap::new();
-        loop {
-            match records.peek()? {
-                Ok(CHUNK) => {
-                    let (path, (offset, bytes)) = records.take().map_err(|_| ReplayError::NoTurn)?;
-                    chunks.entry(path).or_default().insert(offset, bytes);
+        let first_turn = loop {
+            match records.next()? {
+                Ok(Record::Chunk { path, offset, bytes }) => {
+                    chunks.entry(path.into_owned()).or_default().insert(offset, bytes.into_owned().into());
                 }
-                Ok(INPUTS) => break,
+                Ok(record @ Record::Inputs { .. }) => break record,
                 _ => return Err(ReplayError::NoTurn),
             }
-        }
+        };
+
         let mut source =
             ReadWith(|path: &str, offset, length| Ok(read_range(chunks.get(path), offset, length)));
         let version = opening.config.state_version_max;
         let recovered = Recovered::read_and_apply(&listing, version, &opening.recovery_limits, &mut source);
         let node = opening.open(recovered.map_err(ReplayError::Recover)?.found)?;
         Ok(Replay {
-            opening,
+            opening: *opening,
             node,
             records,
+            next: Some(first_turn),
             turns: 0,
             now: Instant(0),
             inputs: Vec::new(),
@@ -157,26 +159,28 @@ impl<R: Read> Replay<R> {
     /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has
     /// panicked in this turn, so does this function.
     pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, Ending>> {
-        match self.records.peek()? {
-            Ok(INPUTS) => {}
-            Ok(FULL) => return Ok(Err(Ending::Full)),
+        let record = match self.next.take() {
+            Some(record) => Ok(record),
+            None => self.records.next()?,
+        };
+        match record {
+            Ok(record @ Record::Inputs { now_ns, .. }) if now_ns > until.0 => {
+                self.next = Some(record);
+                return Ok(Ok(false));
+            }
+            Ok(Record::Inputs { now_ns, inputs }) => {
+                (self.now, self.inputs) = (Instant(now_ns), inputs.into_owned())
+            }
+            Ok(Record::Full) => return Ok(Err(Ending::Full)),
             Ok(_) => return Ok(Err(self.records.damaged())),
             Err(ending) => return Ok(Err(ending)),
         }
-        if Decoder(self.records.frame.0.slice(1..)).u64().is_ok_and(|at_ns| at_ns > until.0) {
-            return Ok(Ok(false));
-        }
-        match self.records.take() {
-            Ok((at_ns, inputs)) => (self.now, self.inputs) = (Instant(at_ns), inputs),
-            Err(ending) => return Ok(Err(ending)),
-        }
+
         self.turns += 1;
         self.node.step(self.now, &mut self.inputs.clone(), &mut self.effects);
-        Ok(match self.records.peek()? {
-            Ok(DIGEST) => self.records.take().and_then(|recorded: u64| {
-                if recorded == digest::of(&self.effects.list) { Ok(true) } else { Err(Ending::Differs) }
-            }),
-            // The recorded node has not completed this turn.
+        Ok(match self.records.next()? {
+            Ok(Record::Digest(recorded)) if recorded == digest::of(&self.effects.list) => Ok(true),
+            // The recorded node has had other effects, or has not completed this turn.
             Ok(_) | Err(Ending::End) => Err(Ending::Differs),
             Err(ending) => Err(ending),
         })
@@ -222,6 +226,17 @@ impl<R: Read> Replay<R> {
             }
         }
     }
+}
+
+fn check_first_line(line: &[u8]) -> Result<(), ReplayError> {
+    if !line.starts_with(b"Holdfast recording ") {
+        return Err(ReplayError::NoRecording);
+    }
+    // A file that ends within the line has no turn, which the next read finds.
+    if !FIRST_LINE.as_bytes().starts_with(line) {
+        return Err(ReplayError::OtherRelease);
+    }
+    Ok(())
 }
 
 /// Whether a member can have had these settings. The core trusts them, since the server has checked its flags.

@@ -1,7 +1,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_core::base::Lsn;
-use holdfast_core::request::PutRequest;
+use holdfast_core::request::{PutRequest, RequestOp, TXN_DEPTH_MAX, TxnRequest};
 use holdfast_core::{Credentials, Effects, Request, WaiterId};
 
 use super::*;
@@ -65,6 +65,42 @@ fn failed_assertion_is_repeated() {
     let mut replay = Replay::open(&file[..]).expect("the file is whole");
     assert!(catch_unwind(AssertUnwindSafe(|| run_to_end(&mut replay))).is_err());
     assert_eq!(replay.turns(), TURNS + 1);
+}
+
+#[test]
+fn recording_of_another_release_is_refused() {
+    let other_line = FIRST_LINE.replace(RELEASE, "1");
+    let file = [other_line.as_bytes(), &record(7, 7, None)[FIRST_LINE.len()..]].concat();
+
+    assert!(matches!(Replay::open(&file[..]), Err(ReplayError::OtherRelease)));
+}
+
+#[test]
+fn transaction_that_could_overflow_the_stack_is_damage() {
+    let mut txn = TxnRequest::default();
+    for _ in 0..3 * TXN_DEPTH_MAX {
+        txn = TxnRequest { success: vec![RequestOp::Txn(Box::new(txn))], ..TxnRequest::default() };
+    }
+    let request = Request::Txn(txn);
+    let input = Input::Client { waiter: WaiterId(2), credentials: Credentials::None, address: None, request };
+
+    assert!(matches!(outcome(&record(7, 7, Some(input))), Some((Ending::Damaged { .. }, TURNS))));
+}
+
+#[test]
+fn options_are_recorded() {
+    let members = vec![("n1".into(), vec!["http://localhost:2380".into()])];
+    let bootstrap = Bootstrap { name: "n1".into(), members, token: "test".into() };
+    let config = Config::new(&bootstrap).expect("n1 is a member");
+    let mut opening = Opening::new(config, Limits::default(), Start::New(bootstrap), false, 7);
+    opening.options.prefix_quotas = Some("*/ 100kB".parse().map(Into::into).expect("it is a rule"));
+    opening.options.ledger = Some(Bytes::new());
+
+    let (mut recorder, first_line) = Recorder::new(&opening, &[], u64::MAX);
+    recorder.inputs(Instant(0), &[]);
+    let file = [first_line, recorder.take()].concat();
+
+    assert_eq!(Replay::open(&file[..]).expect("the file is whole").opening.options, opening.options);
 }
 
 #[test]

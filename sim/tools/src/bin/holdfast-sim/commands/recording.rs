@@ -54,11 +54,7 @@ impl Recording {
             Err(error) => return refuse_file(&error),
         };
         let name = printable(&replay.opening.config.name);
-        let version = printable(&replay.opening.version);
-        println!("The recording of {name}, by Holdfast {version}, contains its keys, values and passwords.");
-        if version != env!("CARGO_PKG_VERSION") {
-            println!("This simulator is of release {}, whose turns may differ.", env!("CARGO_PKG_VERSION"));
-        }
+        println!("The recording of {name} contains its keys, values and passwords.");
         let ending = match catch_unwind(AssertUnwindSafe(|| self.advance(&mut replay))) {
             Ok(Ok(ending)) => ending,
             Ok(Err(error)) => return refuse_file(&error),
