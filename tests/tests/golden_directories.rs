@@ -133,7 +133,8 @@ fn changes_before_state_version_5_keep_their_times_and_have_no_author() {
     cluster.members.iter_mut().for_each(Server::spawn);
     let member = &mut cluster.members[INTACT];
     member.wait_ready();
-    block_until("the cluster has its state version", || member.log().contains(r#""state-version":5"#));
+    // The trail begins with state version 5.
+    block_until("the cluster has a trail", || run_ctl(&built("holdfastctl"), member, &["audit", "--once"]).0);
     ctl(member, "put later value");
 
     // The journal has this time between the two stored keys.

@@ -76,7 +76,7 @@ impl fmt::Display for HelloError {
             HelloError::TooOld => write!(
                 f,
                 "{VERSION_MISMATCH}: a member with a build before 0.1.0 cannot work with release {release}; first \
-                 roll all members to 0.1.0 and wait until each has logged state-version 5, or stop all members and \
+                 roll all members to 0.1.0 and wait until one has logged state-version 5, or stop all members and \
                  start {release} on their data",
                 release = env!("CARGO_PKG_VERSION")
             ),
