@@ -6,18 +6,25 @@
 //! 1. A call waits for its turn while others of its kind fill the log or the memory (`turns`).
 //! 2. What cannot wait is refused when the clients' share is used up, but only to the client that holds most.
 //! 3. When the others have used up the overdraft as well, the client that keeps most is disconnected (`census`).
+//! 4. A client that is blocked, or whose leases fill the member, is refused before the node (`rules`).
 //!
 //! Cost of a call: six look-ups of its connection, and no allocation.
 
+mod blocks;
 mod census;
 mod holding;
+mod lease_owners;
+mod rules;
 mod turns;
 
 use std::collections::BTreeMap;
 
+pub use self::blocks::{Block, BlockError, Blocks, ClientSelector};
 pub use self::census::Client;
 use self::holding::Recent;
 pub use self::holding::{Holding, InNode, MemoryHolder};
+pub use self::lease_owners::LeaseOwners;
+pub use self::rules::{ClientRules, Denial, Requester};
 pub use self::turns::Lane;
 use self::turns::{Queues, Turns};
 use crate::base::Instant;

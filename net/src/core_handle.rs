@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::ClientsResponse;
 pub use holdfast_api::server_info::ServerInfo;
+use holdfast_core::ClientAddress;
 use holdfast_core::auth::ROOT;
 use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{StreamOp, WatchResponse};
@@ -88,6 +89,17 @@ impl Origin {
     pub fn client(self) -> u16 {
         let Origin::Tcp(address) = self else { return u16::from(self == Origin::Unix) };
         WaiterId::of_client(BuildHasherDefault::<DefaultHasher>::new().hash_one(address) as u16, 0).client()
+    }
+
+    /// `None`: the member itself.
+    pub fn address(self) -> Option<ClientAddress> {
+        match self {
+            Origin::Member => None,
+            Origin::Tcp(address) => {
+                Some(ClientAddress::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port())))
+            }
+            Origin::Unix => Some(ClientAddress::Unix),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod audit;
 mod calls;
 mod checkpoints;
 mod cluster;
+mod denials;
 mod floods;
 mod handovers;
 mod load;

@@ -17,7 +17,7 @@ pub(super) const NAME_BYTES_MAX: usize = 256;
 pub(super) const SHORTENED: &str = "…";
 
 /// Where a request has come from, as the member saw it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ClientAddress {
     /// The other end of a connection.

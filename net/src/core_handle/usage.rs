@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{ClientTurns, DisconnectRequest, DisconnectResponse, UsageResponse};
 use holdfast_core::Node;
+use holdfast_core::clients::BlockError;
 use tokio::sync::oneshot;
 
 use super::{CoreHandle, Inbound};
@@ -24,8 +25,7 @@ pub enum UsageRequest {
         request: DisconnectRequest,
         /// The number of the caller's connection.
         caller: Option<u64>,
-        /// The error says what is wrong with the request.
-        reply: oneshot::Sender<Result<DisconnectResponse, String>>,
+        reply: oneshot::Sender<Result<DisconnectResponse, BlockError>>,
     },
 }
 

@@ -40,7 +40,8 @@ impl pb::usage_server::Usage for UsageService {
         let caller = extensions.get().map(Connection::number);
         let result =
             self.0.ask_about_usage(|reply| UsageRequest::Disconnect { request, caller, reply }).await;
-        let response = result.ok_or_else(stopped)?.map_err(Status::invalid_argument)?;
+        let response =
+            result.ok_or_else(stopped)?.map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Response::new(pb::DisconnectResponse { header: Some(header), ..response }))
     }
 }

@@ -1,16 +1,15 @@
 //! A running member: the core loop, the workers around it, and their clocks.
 
-mod blocks;
 pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
 pub mod core_loop;
 pub mod damage;
+mod denials;
 #[cfg(not(madsim))]
 mod etcd_comparison;
 mod exit_reason;
 mod inbox;
-mod lease_owners;
 mod memory;
 mod observed_node;
 mod observers;
@@ -20,7 +19,6 @@ mod quotas;
 mod recording;
 mod recovery;
 mod reports;
-mod restraints;
 pub mod run;
 pub mod streams;
 mod timeline;

@@ -198,6 +198,10 @@ impl Cluster {
     }
 
     pub(super) fn pass_to_node(&mut self, number: usize) {
+        if let Some(status) = self.denial_of(number) {
+            return self.refuse_at_port(number, status);
+        }
+
         let call = &mut self.calls.list[number];
         call.admitted_ns = self.now_ns;
 

@@ -9,11 +9,11 @@ use super::memory::{PAGE_COUNT, Site, page};
 use super::{Outcome, require};
 use crate::plan::MS;
 
-const MODEST_CLIENT: u16 = 1;
-const FIRST_GREEDY_CLIENT: u16 = 2;
+pub const MODEST_CLIENT: u16 = 1;
+pub const FIRST_GREEDY_CLIENT: u16 = 2;
 
 impl Cluster {
-    fn send_as(&mut self, client: u16, m: usize, request: Request) -> usize {
+    pub(super) fn send_as(&mut self, client: u16, m: usize, request: Request) -> usize {
         self.calls.client = Some(client);
         let number = self.send(m, request);
         self.calls.client = None;

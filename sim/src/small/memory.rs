@@ -10,7 +10,7 @@ use super::calls::{Call, NEVER, bytes, delete, list};
 use super::cluster::{Cluster, HEARTBEAT_NS, Member, REQUEST_NS};
 use super::load::PREFIX;
 use super::watchers::WatcherState;
-use super::{Outcome, floods, require};
+use super::{Outcome, denials, floods, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
 
@@ -134,14 +134,21 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     free_everything(cluster, site)?;
     copy_values(cluster)?;
     floods::write_while_disks_pause(cluster, site)?;
-    floods::write_without_a_leader(cluster, site)
+    floods::write_without_a_leader(cluster, site)?;
+    denials::block_client(cluster, site.m)?;
+    denials::hoard_leases(cluster)
+}
+
+/// The smallest limit, and the member that has it.
+pub fn smallest_limit(cluster: &Cluster) -> (u64, usize) {
+    let limit_of = |m: usize| Some((cluster.members[m].setup.options.memory_limit_bytes?, m));
+    cluster.running().filter_map(limit_of).min().expect("all members run, and have a limit")
 }
 
 /// Small requests with `ignore_value` add several times the limit. The member may refuse them, but stays within it.
 fn copy_values(cluster: &mut Cluster) -> Outcome {
     const VALUE_LEN: u64 = 10 << 10;
-    let limit_of = |m: &usize| cluster.members[*m].setup.options.memory_limit_bytes;
-    let m = cluster.running().min_by_key(limit_of).expect("all members run");
+    let (_, m) = smallest_limit(cluster);
 
     let mut copies = Vec::new();
     for number in 0..cluster.rng.between(1, 8) {

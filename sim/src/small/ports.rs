@@ -1,15 +1,17 @@
 //! The ports of a member with a memory limit. Like the server's, they ask the account of clients, and report to it.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use holdfast_core::clients::{
-    Account, Answer, ConnectionId, Decision, Grant, InNode, Kind, MemoryHolder, Need, Scale,
+    Account, Answer, ClientRules, ConnectionId, Decision, Grant, InNode, Kind, MemoryHolder, Need, Requester,
+    Scale,
 };
 use holdfast_core::memory::ProgramMemory;
-use holdfast_core::{Input, Instant, Status};
+use holdfast_core::{ClientAddress, Input, Instant, Response, Status};
 
-use super::calls::{NEVER, number_of};
-use super::cluster::{Cluster, REQUEST_NS};
+use super::calls::{Call, NEVER, number_of};
+use super::cluster::{Cluster, Member, REQUEST_NS};
 use super::{Outcome, require};
 
 /// The sizes of the account, scaled down with the limit.
@@ -22,6 +24,7 @@ const FIRST_WATCHING_CLIENT: u64 = 1 << 16;
 
 pub struct Ports {
     account: Account<usize>,
+    pub rules: ClientRules,
     /// By client.
     connections: BTreeMap<u64, ConnectionId>,
     /// What the open calls have been granted, by their numbers.
@@ -30,12 +33,31 @@ pub struct Ports {
 
 impl Ports {
     pub fn new() -> Ports {
-        Ports { account: Account::new(SCALE), connections: BTreeMap::new(), grants: BTreeMap::new() }
+        Ports {
+            account: Account::new(SCALE),
+            rules: ClientRules::default(),
+            connections: BTreeMap::new(),
+            grants: BTreeMap::new(),
+        }
     }
 
     fn connection_of(&mut self, client: u64) -> ConnectionId {
         *self.connections.entry(client).or_insert_with(|| self.account.open(client, 0))
     }
+
+    /// Each client has a machine, and each of its connections a port.
+    fn address_of(&self, client: u64) -> ClientAddress {
+        let port = self.connections.get(&client).map_or(0, |id| id.0 as u16);
+        ClientAddress::Tcp((machine_of(client), port).into())
+    }
+
+    fn requester_of<'a>(&self, call: &'a Call) -> Requester<'a> {
+        Requester { address: Some(self.address_of(call.waiter.client().into())), user: call.user() }
+    }
+}
+
+pub fn machine_of(client: u64) -> Ipv4Addr {
+    Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 0, 0).to_bits() + client as u32)
 }
 
 impl Cluster {
@@ -49,21 +71,37 @@ impl Cluster {
             match ports.account.ask(id, need) {
                 Answer::Admit(grant) => ports.grants.entry(number).or_default().push(grant),
                 Answer::Wait => return ports.account.wait(id, need, number),
-                Answer::Refuse(_) | Answer::Disconnect => return self.refuse_at_port(number),
+                Answer::Refuse(_) | Answer::Disconnect => {
+                    return self.refuse_at_port(number, Status::TooManyRequests);
+                }
             }
         }
         self.pass_to_node(number);
     }
 
-    fn refuse_at_port(&mut self, number: usize) {
-        self.calls.list[number].answer(self.now_ns, Err(Status::TooManyRequests));
+    /// The error for a call that may not reach the node.
+    pub(super) fn denial_of(&self, number: usize) -> Option<Status> {
+        let call = &self.calls.list[number];
+        let ports = self.members[call.member].ports.as_ref()?;
+        let denial =
+            ports.rules.check(Instant(self.now_ns), ports.requester_of(call), &call.request).err()?;
+        Some(denial.status())
+    }
+
+    pub(super) fn refuse_at_port(&mut self, number: usize, status: Status) {
+        self.calls.list[number].answer(self.now_ns, Err(status));
         self.release_grants(number);
     }
 
     /// A call has its response, or its client has left.
     pub(super) fn release_grants(&mut self, number: usize) {
         let call = &self.calls.list[number];
-        let Some(ports) = &mut self.members[call.member].ports else { return };
+        let Member { ports: Some(ports), driver, .. } = &mut self.members[call.member] else { return };
+        if let (Some(Response::LeaseGrant { id, .. }), Some(driver)) = (call.response(), driver) {
+            let requester = ports.requester_of(call);
+            ports.rules.lease_owners.on_grant(*id, requester, &driver.node.state().leases);
+        }
+
         for grant in ports.grants.remove(&number).unwrap_or_default() {
             match call.response() {
                 Some(_) => ports.account.release_served(grant, self.now_ns - call.admitted_ns),
@@ -94,6 +132,12 @@ impl Cluster {
         }
 
         let shares = node.shares(&node.memory()).expect("only a member with a limit has ports");
+        ports.rules.update(Instant(self.now_ns), &node.state().leases, shares.lease_bytes);
+        if ports.rules.limits_leases() {
+            let open = ports.connections.keys().map(|client| ports.address_of(*client)).collect();
+            ports.rules.lease_owners.note_closed(&open);
+        }
+
         let account = &mut ports.account;
         account.set_in_node(&in_node);
         account.set_share(shares.clients);
@@ -123,7 +167,7 @@ impl Cluster {
                     ports.grants.entry(number).or_default().push(grant);
                     self.pass_to_node(number);
                 }
-                Decision::Refuse(number, _) => self.refuse_at_port(number),
+                Decision::Refuse(number, _) => self.refuse_at_port(number, Status::TooManyRequests),
                 Decision::Renew(id) => self.disconnect(m, id)?,
                 Decision::Disconnect { connections, .. } => {
                     connections.into_iter().try_for_each(|id| self.disconnect(m, id))?;
@@ -131,6 +175,13 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// A client closes its connection. Its next call opens another one.
+    pub(super) fn hang_up(&mut self, m: usize, client: u16) -> Outcome {
+        let ports = self.members[m].ports.as_mut().expect("the member has a limit");
+        let id = ports.connection_of(client.into());
+        self.disconnect(m, id)
     }
 
     fn disconnect(&mut self, m: usize, id: ConnectionId) -> Outcome {

@@ -5,18 +5,20 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use holdfast_api::proto::holdfast::v1::MemoryShortage;
+use holdfast_api::proto::holdfast::v1::UsageResponse;
 use holdfast_api::proto::holdfast::v1::memory_shortage::Share;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::Eviction;
-use holdfast_core::clients::MemoryHolder;
+use holdfast_core::clients::{ClientRules, MemoryHolder};
 use holdfast_core::memory::{ClientShare, MemoryAccount, ProgramMemory, Shares};
 use holdfast_core::{Input, Node};
 use holdfast_net::core_handle::CoreHandle;
+use holdfast_net::core_handle::usage::UsageRequest;
 use holdfast_net::go::humanize;
 use tracing::warn;
 
-use super::restraints::Restraints;
 use super::usage::take_census;
+use super::{denials, usage};
 use crate::config::ServerConfig;
 use crate::host::resident;
 use crate::metrics::Metrics;
@@ -49,7 +51,7 @@ pub(super) struct MemoryKeeper {
     is_short: bool,
     /// When a client was last disconnected for its memory.
     disconnected_at: Option<Instant>,
-    pub restraints: Restraints,
+    pub rules: ClientRules,
 }
 
 /// The last count of what each client holds.
@@ -81,7 +83,7 @@ impl MemoryKeeper {
             census: Census::default(),
             is_short: false,
             disconnected_at: None,
-            restraints: Restraints::default(),
+            rules: ClientRules::default(),
         }
     }
 
@@ -124,7 +126,41 @@ impl MemoryKeeper {
             let connections = self.core_handle.connection_memory();
             connections.set_write_room(node.write_room_bytes());
             connections.tick(now, node.request_timeout_ns());
+            if self.rules.limits_leases() {
+                self.note_closed();
+            }
         }
+    }
+
+    /// Serves a request of `holdfastctl top` or `holdfastctl client`. Its caller may no longer wait.
+    pub fn serve_operator(&mut self, now: Instant, node: &Node, request: UsageRequest) {
+        let connections = self.core_handle.connection_memory().clone();
+        self.core_handle.identify_clients(node);
+
+        match request {
+            UsageRequest::Turns { earlier, reply } => {
+                take_census(node, &self.core_handle);
+                reply.send(usage::of_turns(&connections.clients(), &earlier)).ok();
+            }
+            UsageRequest::Read { earlier, reply } => {
+                take_census(node, &self.core_handle);
+                self.note_closed();
+                let clients = usage::of_clients(&connections.clients(), &earlier, &self.rules.lease_owners);
+                let blocks = denials::report(now, &self.rules.blocks);
+                let groups = usage::of_groups(node);
+                reply.send(UsageResponse { header: None, clients, groups, blocks }).ok();
+            }
+            UsageRequest::Disconnect { request, caller, reply } => {
+                let open = connections.connections();
+                reply.send(denials::disconnect(now, &mut self.rules.blocks, &request, &open, caller)).ok();
+            }
+        }
+    }
+
+    fn note_closed(&mut self) {
+        let connections = self.core_handle.connection_memory().connections();
+        let open = connections.iter().filter_map(|it| it.origin().address()).collect();
+        self.rules.lease_owners.note_closed(&open);
     }
 
     fn end_if_unread(&self, holder: MemoryHolder) {
@@ -153,7 +189,7 @@ impl MemoryKeeper {
         self.metrics.memory.set_account(&account, shares.as_ref());
 
         self.core_handle.identify_clients(node);
-        self.restraints.update(now, node, &self.core_handle, shares.and_then(|shares| shares.lease_bytes));
+        self.rules.update(now, &node.state().leases, shares.and_then(|shares| shares.lease_bytes));
 
         let Some(shares) = shares else { return };
         self.limit_clients(now, node, account.client_bytes(), shares.clients);

@@ -1,17 +1,15 @@
 //! The report about what clients and prefixes take at this moment.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, GroupUsage};
 use holdfast_core::Node;
-use holdfast_core::clients::{ConnectionId, InNode, MemoryHolder};
+use holdfast_core::clients::{ConnectionId, InNode, LeaseOwners, MemoryHolder};
 use holdfast_core::quotas::GroupUse;
 use holdfast_net::connection_memory::{Client, Connection, Traffic};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::core_handle::usage::TrafficSample;
-
-use super::lease_owners::LeaseOwners;
 
 const ROWS_MAX: usize = 256;
 
@@ -81,12 +79,12 @@ pub(super) fn of_clients(
     earlier: &TrafficSample,
     leases: &LeaseOwners,
 ) -> Vec<ClientUsage> {
-    // All connections of a Unix socket have one origin.
-    let mut counted = HashSet::new();
+    // All connections of a Unix socket have one address.
+    let mut counted = BTreeSet::new();
     let row = |client: &Client| {
         let holdings = || client.account.connections.iter().map(|(_, holding)| holding);
         let rate = |of| (growth(client, earlier, of) as f64 / earlier.age.as_secs_f64()).round() as u64;
-        let origins = client.connections.iter().map(Connection::origin);
+        let addresses = client.connections.iter().filter_map(|it| it.origin().address());
         ClientUsage {
             address: client.address(),
             user: client.user().to_string(),
@@ -96,16 +94,16 @@ pub(super) fn of_clients(
             sent_bytes_per_second: rate(|traffic| traffic.sent_bytes),
             streams: holdings().map(|holding| holding.stream_count).sum(),
             watchers: holdings().map(|holding| holding.in_node.watcher_count).sum(),
-            leases: origins.filter(|it| counted.insert(*it)).map(|it| leases.count_of_connection(it)).sum(),
+            leases: addresses.filter(|it| counted.insert(*it)).map(|it| leases.count_of_connection(it)).sum(),
             memory_bytes: client.account.held_bytes,
         }
     };
     let mut rows: Vec<ClientUsage> = clients.iter().map(row).collect();
 
-    rows.extend(leases.left_behind.iter().map(|(program, left)| ClientUsage {
-        address: program.address.map_or_else(|| "unix".to_owned(), |ip| ip.to_string()),
-        user: program.user.clone(),
-        leases: left.count,
+    rows.extend(leases.left_behind().map(|(ip, user, count)| ClientUsage {
+        address: ip.map_or_else(|| "unix".to_owned(), |ip| ip.to_string()),
+        user: user.to_owned(),
+        leases: count,
         ..ClientUsage::default()
     }));
 

@@ -1,20 +1,21 @@
 //! The calls and streams of clients, on their way to the node and back.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use ahash::HashMap;
 use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{Input, StreamOp};
+use holdfast_core::clients::Requester;
 use holdfast_core::quotas::GroupUse;
-use holdfast_core::{ClientAddress, Credentials, Request, Response, Status};
+use holdfast_core::{Credentials, Request, Response, Status};
 use holdfast_net::core_handle::{Call, CoreHandle, Inbound, Origin, Reply, ReplyBatch};
 
 use super::CoreLoop;
 use crate::config::ServerConfig;
+use crate::member::denials;
 use crate::member::memory::MemoryKeeper;
 use crate::member::observers::ObservedCall;
 use crate::member::quotas;
-use crate::member::restraints::Sender;
 use crate::member::streams::Streams;
 use crate::metrics::Metrics;
 use crate::users;
@@ -88,7 +89,7 @@ impl<D, C> CoreLoop<D, C> {
                 reply.send(users::check_root(&self.node, &credentials)).ok();
             }
             Inbound::Usage(request) => {
-                self.calls.memory.restraints.serve_operator(now, &self.node, &self.core_handle, *request);
+                self.calls.memory.serve_operator(now, &self.node, *request);
             }
 
             Inbound::Batch(batch) => batch.into_iter().for_each(|inbound| self.on_inbound(inbound)),
@@ -102,19 +103,18 @@ impl<D, C> CoreLoop<D, C> {
         self.observers.clients.count(now, origin, &call.credentials, &call.request);
         self.observers.clients.note_user(origin, user);
 
-        let sender = Sender { origin, credentials: &call.credentials };
-        if let Err((status, reason)) =
-            self.calls.memory.restraints.check(now, &self.node, &sender, &call.request)
-        {
+        let requester = Requester { address: origin.address(), user };
+        if let Err(denial) = self.calls.memory.rules.check(now, requester, &call.request) {
+            let status = denial.status();
             self.observers.metrics.memory.refused.inc_by((status == Status::TooManyRequests).into());
-            return self.calls.responses.push_refusal(call.reply, status, reason);
+            return self.calls.responses.push_refusal(call.reply, status, denials::reason(now, &denial));
         }
 
         let grantee =
             matches!(call.request, Request::LeaseGrant(_)).then(|| Box::new((origin, user.to_owned())));
         let mut observed = self.observers.on_call(now, &self.node, &mut call);
         let address = if self.calls.records_addresses {
-            address_of(origin)
+            origin.address()
         } else {
             observed.pending.hide_address();
             None
@@ -128,8 +128,9 @@ impl<D, C> CoreLoop<D, C> {
     /// Without its queue, the service ends the stream.
     fn end_stream_if_blocked(&mut self, stream: StreamId, credentials: &Credentials) {
         let Calls { streams, memory, .. } = &mut self.calls;
-        let sender = Sender { origin: streams.origin(stream).unwrap_or_default(), credentials };
-        if memory.restraints.block_of(self.turns.began_at, &self.node, &sender).is_some() {
+        let address = streams.origin(stream).and_then(Origin::address);
+        let requester = Requester { address, user: self.node.user_of(credentials) };
+        if memory.rules.blocks.find(self.turns.began_at, requester).is_some() {
             streams.on_operation(stream, &StreamOp::Close);
         }
     }
@@ -148,7 +149,8 @@ impl<D, C> CoreLoop<D, C> {
 
         if let (Ok(Response::LeaseGrant { id, .. }), Some(grantee)) = (&result, grantee) {
             let (origin, user) = *grantee;
-            self.calls.memory.restraints.on_grant(&self.node, *id, origin, user);
+            let requester = Requester { address: origin.address(), user: &user };
+            self.calls.memory.rules.lease_owners.on_grant(*id, requester, &self.node.state().leases);
         }
         match (result, full_group) {
             (Err(status), Some(group)) => {
@@ -156,16 +158,5 @@ impl<D, C> CoreLoop<D, C> {
             }
             (result, _) => self.calls.responses.push_holding(reply, result, held),
         }
-    }
-}
-
-/// The address for the author of a change.
-fn address_of(origin: Origin) -> Option<ClientAddress> {
-    match origin {
-        Origin::Member => None,
-        Origin::Tcp(address) => {
-            Some(ClientAddress::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port())))
-        }
-        Origin::Unix => Some(ClientAddress::Unix),
     }
 }
