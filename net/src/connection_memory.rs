@@ -16,9 +16,12 @@ pub use connection::Connection;
 pub(crate) use connection::OpenSocket;
 #[cfg(not(madsim))]
 pub(crate) use connection::unsent_bytes;
+use holdfast_core::Node;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::UNREAD_NS;
-use holdfast_core::clients::{Account, Answer, ConnectionId, Decision, Grant, InNode, Need, Shortage};
+use holdfast_core::clients::{
+    Account, Answer, ConnectionId, Decision, Grant, Holding, InNode, Need, Shortage,
+};
 use holdfast_core::memory::{ClientShare, MODEST_BYTES};
 use holdfast_core::request::Credentials;
 use tokio::sync::oneshot;
@@ -79,12 +82,9 @@ pub(crate) struct Charge {
 }
 
 impl ConnectionMemory {
-    /// Sets the memory for connections and streams, and that for calls and unsent responses. Each may use what the
-    /// other leaves.
-    pub fn limit(&self, connection_bytes_max: u64, buffer_bytes_max: u64) {
-        let overdraft_bytes = buffer_bytes_max / 2;
-        let bytes_max = connection_bytes_max.saturating_add(overdraft_bytes);
-        self.set_share(ClientShare { bytes_max, overdraft_bytes, node_bytes: 0 });
+    /// Sets the budget for large requests. It has no limit at first.
+    pub fn limit_requests(&self, budget_bytes: u64) {
+        self.with(|account| account.limit_requests(budget_bytes));
     }
 
     pub fn set_share(&self, share: ClientShare) {
@@ -94,14 +94,12 @@ impl ConnectionMemory {
         self.with(|account| account.set_share(share));
     }
 
-    /// See `Account::set_write_room`.
-    pub fn set_write_room(&self, bytes: Option<u64>) {
-        self.with(|account| account.set_write_room(bytes));
-    }
-
     /// See `Account::tick`.
-    pub fn tick(&self, now: Instant, patience_ns: u64) {
-        self.with(|account| account.tick(now, patience_ns));
+    pub fn tick(&self, now: Instant, node: &Node) {
+        self.with(|account| {
+            account.set_write_room(node.write_room_bytes());
+            account.tick(now, node.request_timeout_ns());
+        });
     }
 
     /// While the process has more than `bytes_max`, disconnects the clients that hold or have sent most. This
@@ -110,12 +108,9 @@ impl ConnectionMemory {
         self.0.process.get_or_init(|| ProcessLimit { bytes_max, exceeds });
     }
 
-    pub fn connection_bytes(&self) -> u64 {
-        self.with(|account| account.total().connection_bytes())
-    }
-
-    pub fn buffer_bytes(&self) -> u64 {
-        self.with(|account| account.total().buffer_bytes())
+    /// What all connections hold outside of the node.
+    pub fn total(&self) -> Holding {
+        self.with(|account| *account.total())
     }
 
     /// If the memory is used up, closes the connections that hold most, such as those whose clients do not read.

@@ -35,7 +35,6 @@ pub use crate::batcher::{Reply, ReplyBatch};
 use crate::connection_memory::ConnectionMemory;
 use crate::host_facts::HostFacts;
 use crate::readers::{Reader, Readers};
-use crate::request_memory::RequestMemory;
 use crate::spans;
 use crate::tokens::SignedTokens;
 
@@ -142,7 +141,6 @@ struct Shared {
     identity: ServerInfo,
     /// `None`: the node creates and verifies its own tokens.
     signed_tokens: Option<Arc<dyn SignedTokens>>,
-    request_memory: RequestMemory,
     connection_memory: ConnectionMemory,
     readers: Readers,
     host_facts: Mutex<HostFacts>,
@@ -156,8 +154,6 @@ impl CoreHandle {
         let state = Mutex::default();
         let changed = Notify::new();
         let next_id = AtomicU64::new(1);
-        let request_memory = RequestMemory::default();
-        let connection_memory = request_memory.0.clone();
         let shared = Shared {
             inbound,
             next_id,
@@ -165,8 +161,7 @@ impl CoreHandle {
             changed,
             identity,
             signed_tokens,
-            request_memory,
-            connection_memory,
+            connection_memory: ConnectionMemory::default(),
             readers: Readers::default(),
             host_facts: Mutex::default(),
         };
@@ -210,11 +205,6 @@ impl CoreHandle {
     /// `None`: the node creates and verifies its own tokens.
     pub fn signed_tokens(&self) -> Option<&dyn SignedTokens> {
         self.shared.signed_tokens.as_deref()
-    }
-
-    /// The budget for large requests. It has no limit at first.
-    pub fn request_memory(&self) -> &RequestMemory {
-        &self.shared.request_memory
     }
 
     /// The account of the ports that have it in their `ConnectionLimit`. It has no limit at first.

@@ -47,6 +47,7 @@ use tonic::{Code, Status};
 
 use crate::core_handle::CoreHandle;
 use crate::listen::{LongTexts, discard_body, is_grpc, redirect, whole_body};
+use crate::request_memory::HeldRequest;
 use crate::service::OverTls;
 
 /// How many times longer than its message a JSON text may be, because of base64 and escaped characters.
@@ -303,7 +304,7 @@ where
     async fn read_request(&self, method: &Method, caller: &Caller, body: Body) -> Result<Bytes, Status> {
         let bytes_max = self.bytes_max();
         let announced_bytes = body.size_hint().lower();
-        let held = self.settings.core_handle.request_memory().begin(caller.connection());
+        let held = HeldRequest::begin(self.settings.core_handle.connection_memory(), caller.connection());
         held.announce(announced_bytes);
         let mut json = BytesMut::new();
         let mut length = 0;

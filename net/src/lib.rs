@@ -25,7 +25,7 @@ pub mod listen;
 pub mod peer;
 #[cfg_attr(madsim, path = "readers/simulated.rs")]
 pub mod readers;
-pub mod request_memory;
+mod request_memory;
 pub mod service;
 #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport traces no calls"))]
 pub mod spans;

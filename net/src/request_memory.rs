@@ -11,10 +11,6 @@ use crate::core_handle::Origin;
 /// Requests up to this size are not counted, and never refused.
 pub(crate) const SMALL_BYTES_MAX: u64 = 16 << 10;
 
-/// The large requests of all connections of a member. Clones share the budget. By default, it has no limit.
-#[derive(Clone, Debug, Default)]
-pub struct RequestMemory(pub(crate) ConnectionMemory);
-
 /// The memory of one request. It is freed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldRequest {
@@ -31,31 +27,20 @@ struct Arrived {
     charge: Option<Charge>,
 }
 
-impl RequestMemory {
-    pub fn limit(&self, budget_bytes: u64) {
-        self.0.with(|account| account.limit_requests(budget_bytes));
-    }
-
-    pub fn held_bytes(&self) -> u64 {
-        self.0.with(|account| account.total().request_bytes)
-    }
-
-    /// Begins to count a request.
-    #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport does not encode requests"))]
-    pub(crate) fn begin(&self, connection: Option<&Connection>) -> HeldRequest {
+#[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport does not encode requests"))]
+impl HeldRequest {
+    /// Begins to count a request in this account.
+    pub fn begin(memory: &ConnectionMemory, connection: Option<&Connection>) -> HeldRequest {
         let arrived = Mutex::default();
-        match connection.filter(|connection| connection.memory().is_same(&self.0)) {
+        match connection.filter(|connection| connection.memory().is_same(memory)) {
             Some(connection) => HeldRequest { connection: connection.clone(), arrived, _stand_in: None },
             None => {
-                let socket = self.0.open(Origin::Member, false);
+                let socket = memory.open(Origin::Member, false);
                 HeldRequest { connection: socket.connection.clone(), arrived, _stand_in: Some(socket) }
             }
         }
     }
-}
 
-#[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport does not encode requests"))]
-impl HeldRequest {
     /// Records the length that the client has stated, so that a request which will not fit is refused at its start.
     pub fn announce(&self, bytes: u64) {
         lock(&self.arrived).announced_bytes = bytes;
@@ -101,16 +86,16 @@ mod tests {
 
     #[test]
     fn large_request_is_refused_beyond_the_budget_unless_it_is_alone() {
-        let memory = RequestMemory::default();
-        memory.limit(100_000);
-        let [first, second, small] = [(); 3].map(|()| memory.begin(None));
+        let memory = ConnectionMemory::default();
+        memory.limit_requests(100_000);
+        let [first, second, small] = [(); 3].map(|()| HeldRequest::begin(&memory, None));
         assert!(first.grow(40_000).is_ok() && second.grow(10_000).is_ok() && second.grow_to(35_000).is_ok());
-        assert_eq!(memory.held_bytes(), 75_000);
+        assert_eq!(memory.total().request_bytes, 75_000);
         assert!(small.grow(SMALL_BYTES_MAX as usize).is_ok());
         assert!(second.grow(1).is_err());
         drop(second);
         assert!(first.grow(1_000_000).is_ok());
         drop((first, small));
-        assert_eq!(memory.held_bytes(), 0);
+        assert_eq!(memory.total().request_bytes, 0);
     }
 }

@@ -7,7 +7,7 @@ const MIB: u64 = 1 << 20;
 
 fn limited() -> ConnectionMemory {
     let memory = ConnectionMemory::default();
-    memory.limit(7 * MIB, 2 * MIB);
+    memory.set_share(ClientShare { bytes_max: 8 * MIB, overdraft_bytes: MIB, node_bytes: 0 });
     memory
 }
 
@@ -22,7 +22,7 @@ fn connection_that_the_account_gives_up_is_closed_and_frees_everything() {
     assert_eq!((memory.take_refused_count(), memory.close_unread()), (1, 1));
     assert!(leaker.connection.is_closed() && !polite.connection.is_closed());
     drop((leaker, leaked, polite, streams));
-    assert_eq!((memory.connection_bytes(), memory.buffer_bytes()), (0, 0));
+    assert_eq!(memory.total(), Holding::default());
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl HttpRouter {
     ) -> HttpRouter {
         let message_bytes_max = core_handle.identity().request_bytes_max as usize + MESSAGE_OVERHEAD_BYTES;
         let limits = CallLimits { message_bytes_max, accepts_gzip: true };
-        let mut services = GrpcServices::with_memory(limits, core_handle.request_memory().clone());
+        let mut services = GrpcServices::with_memory(limits, core_handle.connection_memory().clone());
         services.add_kv(KvService::new(core_handle.clone()));
         services.add_watch(WatchService::new(core_handle.clone()));
         services.add_lease(LeaseService::new(core_handle.clone()));

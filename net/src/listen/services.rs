@@ -29,8 +29,9 @@ use tonic_prost::ProstCodec;
 
 use super::large_response::with_large_body;
 use super::small_call::{self, EncodedMessage};
+use crate::connection_memory::ConnectionMemory;
 use crate::headers;
-use crate::request_memory::{HeldRequest, RequestMemory, SMALL_BYTES_MAX};
+use crate::request_memory::{HeldRequest, SMALL_BYTES_MAX};
 use crate::service::{refusal, timeout_of, with_grpc_go_text};
 
 include!(concat!(env!("OUT_DIR"), "/add_services.rs"));
@@ -43,7 +44,7 @@ type Calling<'a> = BoxFuture<'a, Result<http::Response<Body>, Infallible>>;
 /// The gRPC services of a port.
 pub struct GrpcServices {
     limits: CallLimits,
-    memory: RequestMemory,
+    memory: ConnectionMemory,
     methods: HashMap<&'static str, Method>,
 }
 
@@ -63,11 +64,11 @@ enum Method {
 
 impl GrpcServices {
     pub fn new(limits: CallLimits) -> GrpcServices {
-        GrpcServices::with_memory(limits, RequestMemory::default())
+        GrpcServices::with_memory(limits, ConnectionMemory::default())
     }
 
     /// Like `new`, but the requests of unary methods count against a budget.
-    pub fn with_memory(limits: CallLimits, memory: RequestMemory) -> GrpcServices {
+    pub fn with_memory(limits: CallLimits, memory: ConnectionMemory) -> GrpcServices {
         GrpcServices { limits, memory, methods: HashMap::new() }
     }
 
@@ -224,7 +225,7 @@ async fn call_small(method: &dyn UnaryMethod, request: Request<Bytes>) -> http::
 
 /// Serves a unary call through tonic, which collects and decompresses the request.
 fn call_buffered(method: Arc<dyn UnaryMethod>, limits: CallLimits, request: http::Request<Body>) -> Call {
-    let held = Arc::new(method.memory().begin(request.extensions().get()));
+    let held = Arc::new(HeldRequest::begin(method.memory(), request.extensions().get()));
     let method = BufferedMethod { method, held: Arc::clone(&held) };
     let count = move |data: Bytes| {
         if held.is_empty() {
@@ -303,16 +304,16 @@ trait UnaryMethod: Send + Sync {
     fn call(&self, request: Request<Bytes>) -> Reply<'_, EncodedMessage>;
 
     /// The budget for its requests.
-    fn memory(&self) -> &RequestMemory;
+    fn memory(&self) -> &ConnectionMemory;
 }
 
 struct Unary<T, In, Out> {
     method: BoundMethod<T, In, Out>,
-    memory: RequestMemory,
+    memory: ConnectionMemory,
 }
 
 impl<T: Send + Sync, In: Message + Default, Out: Message> UnaryMethod for Unary<T, In, Out> {
-    fn memory(&self) -> &RequestMemory {
+    fn memory(&self) -> &ConnectionMemory {
         &self.memory
     }
 

@@ -87,7 +87,7 @@ async fn missing_leader_fails_only_calls_that_require_one() {
 #[tokio::test]
 async fn lost_leader_ends_the_wait_for_a_turn_if_the_call_requires_one() {
     let memory = ConnectionMemory::default();
-    memory.limit(1 << 30, 1 << 30);
+    memory.set_share(holdfast_core::memory::ClientShare::UNLIMITED);
     let connection_limit = ConnectionLimit::default().with_memory(&memory);
     let mut port = Port::open_with(Options { connection_limit, ..Options::default() }).await;
     let [mut first, mut second] = [port.kv().await, port.kv().await];

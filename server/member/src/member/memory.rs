@@ -70,7 +70,7 @@ impl MemoryKeeper {
         if settings.limit_bytes() >= Some(resident::LIMIT_BYTES_MIN) {
             core_handle.connection_memory().limit_process(fixed.process_bytes, resident::exceeds);
         }
-        core_handle.request_memory().limit(settings.request_bytes());
+        core_handle.connection_memory().limit_requests(settings.request_bytes());
         core_handle.connection_memory().set_share(ClientShare::UNLIMITED);
         MemoryKeeper {
             fixed,
@@ -123,9 +123,7 @@ impl MemoryKeeper {
         }
         if now >= self.due {
             self.due = now.plus_ns(INTERVAL_NS);
-            let connections = self.core_handle.connection_memory();
-            connections.set_write_room(node.write_room_bytes());
-            connections.tick(now, node.request_timeout_ns());
+            self.core_handle.connection_memory().tick(now, node);
             if self.rules.limits_leases() {
                 self.note_closed();
             }
@@ -178,12 +176,11 @@ impl MemoryKeeper {
     }
 
     fn update(&mut self, now: Instant, node: &Node, inputs: &mut Vec<Input>) {
-        let connections = self.core_handle.connection_memory().clone();
+        let total = self.core_handle.connection_memory().total();
         let mut account = node.memory();
         let known = std::mem::take(&mut account.program);
-        account.program.connection_bytes = connections.connection_bytes();
-        account.program.buffer_bytes =
-            connections.buffer_bytes() + self.core_handle.request_memory().held_bytes();
+        account.program.connection_bytes = total.connection_bytes();
+        account.program.buffer_bytes = total.buffer_bytes() + total.request_bytes;
         self.measure_excess(now, &mut account);
         let shares = node.shares(&account);
         self.metrics.memory.set_account(&account, shares.as_ref());

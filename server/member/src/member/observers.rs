@@ -302,7 +302,7 @@ impl Observers {
         store.watch.streams.set(clamp(stream_count));
         store.watch.watchers.set(clamp(watchers));
         store.watch.slow_watchers.set(clamp(slow));
-        self.metrics.memory.set(node, self.core_handle.request_memory());
+        self.metrics.memory.set(node, self.core_handle.connection_memory());
         self.metrics.work.turn_units.observe(node.turn_work().total() as f64);
     }
 }

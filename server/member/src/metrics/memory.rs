@@ -2,7 +2,7 @@
 
 use holdfast_core::memory::{MemoryAccount, Shares};
 use holdfast_core::node::Node;
-use holdfast_net::request_memory::RequestMemory;
+use holdfast_net::connection_memory::ConnectionMemory;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntGauge, Opts};
 
 use super::Registrar;
@@ -102,10 +102,10 @@ impl MemoryMetrics {
         self.data_limit_bytes.set(shares.map_or(0, |shares| shares.data_bytes) as f64);
     }
 
-    pub fn set(&self, node: &Node, requests: &RequestMemory) {
+    pub fn set(&self, node: &Node, connections: &ConnectionMemory) {
         let responses = node.response_memory();
         let events = node.event_memory();
-        let request_bytes = requests.held_bytes();
+        let request_bytes = connections.total().request_bytes;
         let held_bytes = responses.held_bytes + responses.exempt_bytes + events.held_bytes + request_bytes;
         self.held_bytes.set(held_bytes as f64);
         self.request_bytes.set(request_bytes as f64);
