@@ -188,8 +188,9 @@ impl MemoryKeeper {
         self.core_handle.identify_clients(node);
         self.rules.update(now, &node.state().leases, shares.and_then(|shares| shares.lease_bytes));
 
-        let Some(shares) = shares else { return };
+        let Some(shares) = shares else { return self.count_refusals(now) };
         self.limit_clients(now, node, account.client_bytes(), shares.clients);
+        self.count_refusals(now);
 
         let mut program = account.program;
         program.largest_client_bytes = self.census.largest_client_bytes;
@@ -215,9 +216,12 @@ impl MemoryKeeper {
             let largest_client_bytes = take_census(node, &self.core_handle);
             self.census = Census { at: now, client_bytes, largest_client_bytes };
         }
+        self.core_handle.connection_memory().set_share(share);
+    }
 
+    /// The budget for large requests holds without a memory limit too.
+    fn count_refusals(&mut self, now: Instant) {
         let connections = self.core_handle.connection_memory();
-        connections.set_share(share);
         let disconnected_count = connections.close_unread();
         if disconnected_count > 0 {
             self.disconnected_at = Some(now);
