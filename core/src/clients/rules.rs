@@ -7,13 +7,10 @@
 use super::blocks::{Block, Blocks};
 use super::lease_owners::LeaseOwners;
 use crate::base::Instant;
-use crate::lease::Leases;
+use crate::lease::{LEASE_BYTES, LEASE_RESERVE_BYTES, Leases};
 use crate::request::{AuthRequest, Request};
 use crate::stamp::ClientAddress;
 use crate::status::Status;
-
-/// About the memory of a lease with its reserve.
-const LEASE_BYTES: u64 = 512;
 
 /// With twenty updates a second, the leases that have ended are forgotten soon, and no update takes long.
 const SWEPT_PER_UPDATE: usize = 1000;
@@ -64,7 +61,7 @@ impl ClientRules {
     pub fn update(&mut self, now: Instant, leases: &Leases, lease_bytes: Option<u64>) {
         self.blocks.expire(now);
         self.lease_owners.sweep(leases, SWEPT_PER_UPDATE);
-        self.lease_count_max = lease_bytes.map(|bytes| bytes / LEASE_BYTES);
+        self.lease_count_max = lease_bytes.map(|bytes| bytes / (LEASE_BYTES + LEASE_RESERVE_BYTES));
     }
 
     /// Whether `LeaseOwners::note_closed` makes a difference to `check`.
