@@ -186,6 +186,16 @@ fn flood_of_large_requests_leaves_room_for_a_smaller_one() {
 }
 
 #[test]
+fn flood_of_single_requests_of_any_size_leaves_room_for_a_smaller_one() {
+    for bytes in (400_000..500_000).step_by(10_000) {
+        let mut account = limited();
+        let [modest, flooding @ ..] = [(); 20].map(|()| account.connect());
+        let _held = flooding.map(|id| account.take(id, request(bytes), 1));
+        let _fits = account.take_one(modest, request(bytes / 4));
+    }
+}
+
+#[test]
 fn flood_over_many_connections_leaves_room_for_a_single_request() {
     let mut account = limited();
     let flooding: Vec<ConnectionId> = (0..30).map(|_| account.connect()).collect();
