@@ -1,4 +1,5 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use holdfast_core::base::Lsn;
 use holdfast_core::request::{PutRequest, RequestOp, TXN_DEPTH_MAX, TxnRequest};
@@ -93,7 +94,7 @@ fn options_are_recorded() {
     let bootstrap = Bootstrap { name: "n1".into(), members, token: "test".into() };
     let config = Config::new(&bootstrap).expect("n1 is a member");
     let mut opening = Opening::new(config, Limits::default(), Start::New(bootstrap), false, 7);
-    opening.options.prefix_quotas = Some("*/ 100kB".parse().map(Into::into).expect("it is a rule"));
+    opening.options.prefix_quotas = Some(Arc::new("*/ 100kB".parse().expect("it is a rule")));
     opening.options.ledger = Some(Bytes::new());
 
     let (mut recorder, first_line) = Recorder::new(&opening, &[], u64::MAX);
