@@ -36,10 +36,11 @@ pub enum Note {
     SnapshotReceiving { from: MemberId, index: LogIndex },
     /// The state received from a leader has replaced the state of this member.
     SnapshotInstalled { index: LogIndex },
-    /// Entries after this one are applied by the rules of state version `version`.
-    StateVersion { version: u32 },
-    /// The cluster version has changed, or a downgrade was started or canceled.
-    ClusterVersion { versions: Versions },
+    /// Entries after this one are applied by the rules of state version `version`. `is_replayed`: an earlier
+    /// run has already stored that.
+    StateVersion { version: u32, is_replayed: bool },
+    /// The cluster version has changed, or a downgrade was started or canceled. `is_replayed`: as above.
+    ClusterVersion { versions: Versions, is_replayed: bool },
     /// All members run the release that the cluster was downgraded to.
     Downgraded { version: ClusterVersion },
     /// An alarm was raised or disarmed.

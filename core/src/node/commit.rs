@@ -114,7 +114,7 @@ impl Node {
             Change::Alarm { member, alarm, is_raised } => {
                 turn.note(Note::Alarm { member, alarm, is_raised });
             }
-            Change::Version(version) => turn.note(Note::StateVersion { version }),
+            Change::Version(version) => turn.note(Note::StateVersion { version, is_replayed: false }),
             Change::Auth(event) => self.requests.authentication.on_event(event, (term, index), turn.now),
         }
         if id.member != self.config.id() {

@@ -96,10 +96,10 @@ impl Replay {
             turn.note(Note::Alarm { member, alarm, is_raised: true });
         }
         if state.version > self.version {
-            turn.note(Note::StateVersion { version: state.version });
+            turn.note(Note::StateVersion { version: state.version, is_replayed: true });
         }
         if state.versions != Versions::default() {
-            turn.note(Note::ClusterVersion { versions: state.versions });
+            turn.note(Note::ClusterVersion { versions: state.versions, is_replayed: true });
         }
     }
 

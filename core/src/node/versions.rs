@@ -53,7 +53,7 @@ impl MemberVersions {
     /// The cluster version in the state has changed. The next check comes after a full pause.
     pub fn on_change(&mut self, turn: &mut Turn<'_>, versions: Versions) {
         (self.checked_at, self.downgrade_checked_at) = (turn.now, turn.now);
-        turn.note(Note::ClusterVersion { versions });
+        turn.note(Note::ClusterVersion { versions, is_replayed: false });
     }
 
     /// On each tick: reports what this member supports to the leader, or, on the leader, changes the versions. Does

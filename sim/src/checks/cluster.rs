@@ -355,7 +355,7 @@ impl Checks {
                 env.marks.hit_if(Mark::LeaderRemovedItself, self.statuses[m].led);
             }
             Note::Downgraded { .. } => self.on_downgraded(env, machines, m),
-            Note::StateVersion { version } => self.observe_version(env, *version),
+            Note::StateVersion { version, .. } => self.observe_version(env, *version),
             Note::DataDiffers { member, .. } => self.on_data_differs(env, machines, m, *member),
             Note::CompactionHash { revision, compact_revision, hash } => {
                 self.check_compaction_hash(env, m, (*revision, *compact_revision), *hash);

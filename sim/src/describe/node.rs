@@ -96,12 +96,12 @@ pub fn note(m: &str, note: &Note, name: impl Fn(MemberId) -> String) -> Option<S
             format!("{m} receives a snapshot at entry {index} from {}", name(*from))
         }
         Note::SnapshotInstalled { index } => format!("{m} installs the snapshot at entry {index}"),
-        Note::StateVersion { version } => format!("{m} changes to state version {version}"),
+        Note::StateVersion { version, .. } => format!("{m} changes to state version {version}"),
         Note::Alarm { member, alarm, is_raised } => {
             let event = if *is_raised { "raised" } else { "disarmed" };
             format!("{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
         }
-        Note::ClusterVersion { versions } => {
+        Note::ClusterVersion { versions, .. } => {
             format!("{m} changes to cluster version {}", versions.cluster)
         }
         Note::Downgraded { version } => format!("{m} finds that all members run release {version}"),

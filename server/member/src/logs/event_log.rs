@@ -82,7 +82,7 @@ pub fn write(note: &Note, identity: &ServerInfo) {
             "cluster-id" = format!("{:x}", identity.cluster_id),
             "published local member to cluster through raft"
         ),
-        Note::StateVersion { version } => info!(
+        Note::StateVersion { version, .. } => info!(
             "local-member-id" = format!("{id:x}"),
             "cluster-id" = format!("{:x}", identity.cluster_id),
             "state-version" = version,
@@ -158,7 +158,7 @@ fn write_alarm(member: MemberId, alarm: Alarm, is_raised: bool) {
 fn write_check(note: &Note, identity: &ServerInfo) {
     let local = format!("{:x}", identity.member_id);
     match *note {
-        Note::ClusterVersion { versions } => info!(
+        Note::ClusterVersion { versions, .. } => info!(
             "cluster-id" = format!("{:x}", identity.cluster_id),
             "local-member-id" = local,
             "cluster-version" = versions.cluster.to_string(),

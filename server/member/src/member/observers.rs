@@ -216,8 +216,10 @@ impl Observers {
     fn on_note(&mut self, node: &Node, note: &Note) {
         let identity = self.core_handle.identity();
         // The versions that the node reports at the end of a replay are not new, and only needed for the metrics.
-        let is_version = matches!(note, Note::StateVersion { .. } | Note::ClusterVersion { .. });
-        if !(self.was_replaying && is_version) {
+        if !matches!(
+            note,
+            Note::StateVersion { is_replayed: true, .. } | Note::ClusterVersion { is_replayed: true, .. }
+        ) {
             event_log::write(note, identity);
         }
         requests::count_note(&self.metrics, note, identity.wall);

@@ -208,7 +208,7 @@ pub fn count_note(metrics: &Metrics, note: &Note, wall: WallClock) {
         Note::LeaseExpired { .. } => metrics.store.lease_expired.inc(),
         Note::SnapshotReceiving { .. } => metrics.raft.installing.set(1),
         Note::SnapshotInstalled { .. } => metrics.raft.installing.set(0),
-        Note::ClusterVersion { versions } => {
+        Note::ClusterVersion { versions, .. } => {
             metrics.cluster_version.reset();
             metrics.cluster_version.with_label_values(&[&versions.cluster.to_string()]).set(1);
         }

@@ -51,7 +51,7 @@ impl Noted {
                 !std::mem::replace(&mut self.is_published, true) && is_of_this_run
             }
             Note::Removed => !std::mem::replace(&mut self.is_removed, true),
-            Note::StateVersion { version } => {
+            Note::StateVersion { version, .. } => {
                 std::mem::replace(&mut self.state_version, version) < version
                     && version <= turn.node.state().version
             }

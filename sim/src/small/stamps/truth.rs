@@ -92,7 +92,7 @@ impl Script<'_> {
             known.iter().map(|change| change.stamp.clone().map(Into::into).ok_or(NoStamp::NotRecorded));
         let expected = ChangesAnswer::Stamps { stamps: stamps.collect(), hides_authors: false };
         let is_equal = answer_of(&self.cluster.calls.list[number]) == Some(&expected);
-        require!("read", "stamp-same-on-all", is_equal, "m{m} shows other stamps than it has");
+        require!("read", "stamp-shown", is_equal, "m{m} shows other stamps than it has");
         Ok(())
     }
 
