@@ -11,13 +11,21 @@ mod modules;
 mod sizes;
 mod source;
 pub mod tree;
+mod type_names;
 
 use tree::{Finding, Tree};
 
 /// Runs all checks. The findings are sorted by file and line.
 pub fn check(tree: &Tree) -> Vec<Finding> {
-    let checks =
-        [bans::check, dependencies::check, floors::check, imports::check, modules::check, sizes::check];
+    let checks = [
+        bans::check,
+        dependencies::check,
+        floors::check,
+        imports::check,
+        modules::check,
+        sizes::check,
+        type_names::check,
+    ];
     let mut findings: Vec<Finding> = checks.iter().flat_map(|check| check(tree)).collect();
     findings.sort();
     findings

@@ -18,7 +18,8 @@ use crate::members::{derive_added_member_id, read_peer_urls};
 use crate::permit;
 use crate::read::{AuthQuery, Query};
 use crate::request::{
-    Alarm, AuthRequest, DowngradeAction, Identity, Member, PASSWORD_BYTES_MAX, Request, Secret, given_hash,
+    Alarm, AuthRequest, DowngradeAction, Member, PASSWORD_BYTES_MAX, Request, Secret, UserIdentity,
+    given_hash,
 };
 use crate::state::{DOWNGRADES_SINCE, State};
 use crate::status::Status;
@@ -80,7 +81,7 @@ pub enum Admitted {
 /// token.
 pub fn admit(
     request: Request,
-    identity: Result<Option<&Identity>, Status>,
+    identity: Result<Option<&UserIdentity>, Status>,
     config: &AdmitConfig,
     state: &State,
     rng: &mut ChaCha8Rng,
@@ -190,7 +191,7 @@ fn check_password(request: &Request) -> Result<(), Status> {
 
 /// The permission checks that etcd's services make before they propose or perform a request. Reads and writes of keys
 /// are checked later, where they take effect.
-fn check_identity(request: &Request, identity: Option<&Identity>, state: &State) -> Result<(), Status> {
+fn check_identity(request: &Request, identity: Option<&UserIdentity>, state: &State) -> Result<(), Status> {
     let principal = state.auth.principal(identity);
     match request {
         Request::Compact(_)
@@ -210,7 +211,11 @@ fn check_identity(request: &Request, identity: Option<&Identity>, state: &State)
 }
 
 /// Checks the write of a user whose entries are applied with wider rights than the user has (`Auth::widened`).
-fn check_exact_rights(request: &Request, identity: Option<&Identity>, state: &State) -> Result<(), Status> {
+fn check_exact_rights(
+    request: &Request,
+    identity: Option<&UserIdentity>,
+    state: &State,
+) -> Result<(), Status> {
     let principal = state.auth.principal(identity);
     let is_write = match request {
         Request::Put(_) | Request::DeleteRange(_) | Request::LeaseRevoke { .. } => true,

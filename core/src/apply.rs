@@ -29,7 +29,7 @@ use crate::entry_report::Reporter;
 use crate::permit;
 use crate::raft::{Committed, Payload};
 use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
-use crate::stamp::{Author, Cause, Client, ClientAddress, Envelope};
+use crate::stamp::{Author, Cause, ClientAddress, Envelope, StampedClient};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::status::Status;
 use crate::txn::{GRANT_COST_BYTES, Ranges, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
@@ -255,7 +255,7 @@ impl Applier {
                 self.reporter.begin_conf(state, &command);
                 let applied = apply_conf(state, index, term, command);
                 if let Change::Conf(command) = &applied.change {
-                    let client = Client::new(command.header.user.clone(), address);
+                    let client = StampedClient::new(command.header.user.clone(), address);
                     Description::of_members(&command.change).record(state, &client);
                 }
                 return Ok(Some(applied));
@@ -284,7 +284,7 @@ impl Applier {
             0 => 0,
             cost_bytes => state.kv.bytes() + cost_bytes,
         };
-        let client = Client::new(command.header.user, address);
+        let client = StampedClient::new(command.header.user, address);
         let mut applied = Applied { index, term, id, result: None, change: Change::None };
         match command.action {
             Action::LeaseCheckpoint { term: leader_term, items } => {
@@ -306,7 +306,13 @@ impl Applier {
 
     /// The author of an action that `is_long`. Also describes the lease that it ends.
     #[inline(always)]
-    fn author_of(&mut self, state: &State, index: LogIndex, action: &Action, client: Client) -> Author {
+    fn author_of(
+        &mut self,
+        state: &State,
+        index: LogIndex,
+        action: &Action,
+        client: StampedClient,
+    ) -> Author {
         match *action {
             Action::LeaseRevoke { id } => {
                 self.describe_end(state, id, index, false);
@@ -445,7 +451,7 @@ fn apply_small(
     state: &mut State,
     index: LogIndex,
     action: Action,
-    client: &Client,
+    client: &StampedClient,
 ) -> (Result<Response, Status>, Change) {
     let header = Default::default();
     match action {
@@ -505,7 +511,11 @@ fn apply_small(
     }
 }
 
-fn apply_auth(state: &mut State, change: AuthChange, client: &Client) -> (Result<Response, Status>, Change) {
+fn apply_auth(
+    state: &mut State,
+    change: AuthChange,
+    client: &StampedClient,
+) -> (Result<Response, Status>, Change) {
     let description = Description::of_auth(&change);
     match state.auth.apply(change) {
         Ok(event) => {

@@ -22,7 +22,9 @@ pub use backup::{AuthBackup, UserBackup};
 pub use change::AuthEvent;
 pub use checkpoint::{decode_auth, encode_auth};
 pub use command::AuthChange;
-pub use permission::{Identity, Permission, PermissionKind, Secret, decode_permission, encode_permission};
+pub use permission::{
+    Permission, PermissionKind, Secret, UserIdentity, decode_permission, encode_permission,
+};
 pub use rights::Right;
 pub use tokens::{TOKEN_PREFIX_LETTERS, Tokens, token_index, token_prefix};
 
@@ -98,7 +100,7 @@ impl Auth {
     }
 
     /// The user of an identity, at the current auth revision unless the identity contains another.
-    pub fn principal<'a>(&self, identity: Option<&'a Identity>) -> Principal<'a> {
+    pub fn principal<'a>(&self, identity: Option<&'a UserIdentity>) -> Principal<'a> {
         match identity {
             Some(identity) => Principal {
                 user: &identity.user,

@@ -325,7 +325,7 @@ pub fn trail(state: &State, mut position: Position) -> Vec<(TrailEntry, Position
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stamp::{Client, Detail, LeaderTime};
+    use crate::stamp::{Detail, LeaderTime, StampedClient};
 
     #[test]
     fn trail_counts_the_changes_of_roles_that_are_no_longer_kept() {
@@ -335,7 +335,12 @@ mod tests {
         stamps.clock.advance(LeaderTime::new(1_800_000_000_000, 0, false), Revision(2));
         for number in 0..ADDED_COUNT {
             let details = [Detail::new("role", format!("{number:0100}"))];
-            stamps.add_admin_change(Revision(1), &Client::new(String::new(), None), "role add", &details);
+            stamps.add_admin_change(
+                Revision(1),
+                &StampedClient::new(String::new(), None),
+                "role add",
+                &details,
+            );
         }
 
         let mut entries = Vec::new();

@@ -20,12 +20,12 @@ mod turns;
 use std::collections::BTreeMap;
 
 pub use self::blocks::{Block, BlockError, Blocks, ClientSelector};
-pub use self::census::Client;
+pub use self::census::CountedClient;
 use self::holding::Recent;
 pub use self::holding::{Holding, InNode, MemoryHolder};
 pub use self::lease_owners::LeaseOwners;
 pub use self::rules::{ClientRules, Denial, Requester};
-pub use self::turns::Lane;
+pub use self::turns::CallLane;
 use self::turns::{Queues, Turns};
 use crate::base::Instant;
 use crate::boundary::UNREAD_NS;
@@ -104,12 +104,12 @@ pub struct ConnectionId(pub u64);
 /// What a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Need {
-    pub kind: Kind,
+    pub kind: HoldingKind,
     pub bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum HoldingKind {
     /// A stream that stays open, such as a watch.
     Stream,
     RenewalStream,
@@ -125,11 +125,11 @@ pub enum Kind {
     /// A part of a response that the transport has yet to send. It exists already, so it is never refused.
     Unsent,
     /// The passage of a call through the node. The bytes are the cost of a write for the log.
-    Turn(Lane),
+    Turn(CallLane),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AccountAnswer {
     /// The need counts until the grant is passed to `Account::release`.
     Admit(Grant),
     /// The caller passes the need to `Account::wait`. Only turns get this answer.
@@ -258,43 +258,43 @@ impl<W> Account<W> {
         self.turns.forget(id, &record.queues);
     }
 
-    pub fn ask(&mut self, id: ConnectionId, need: Need) -> Answer {
+    pub fn ask(&mut self, id: ConnectionId, need: Need) -> AccountAnswer {
         self.review();
 
         let Some(record) = self.connections.get(&id).filter(|record| record.state != State::Closed) else {
-            return Answer::Disconnect;
+            return AccountAnswer::Disconnect;
         };
         let holding = &record.holding;
         let shortage = match need.kind {
-            Kind::Turn(lane)
+            HoldingKind::Turn(lane)
                 if record.queues.has_waiting(lane) || !self.may_run(record, lane, need.bytes) =>
             {
-                return Answer::Wait;
+                return AccountAnswer::Wait;
             }
-            Kind::Turn(_) | Kind::Unsent | Kind::Backup => None,
-            Kind::RenewalStream if holding.renewal_count < FREE_RENEWAL_STREAMS => None,
-            Kind::Stream | Kind::RenewalStream => {
+            HoldingKind::Turn(_) | HoldingKind::Unsent | HoldingKind::Backup => None,
+            HoldingKind::RenewalStream if holding.renewal_count < FREE_RENEWAL_STREAMS => None,
+            HoldingKind::Stream | HoldingKind::RenewalStream => {
                 self.is_excessive(holding.bytes(), need.bytes).then_some(Shortage::Streams)
             }
             // Even the largest client can send a few requests, such as those that end its leak.
-            Kind::Call => {
+            HoldingKind::Call => {
                 let own_bytes = holding.call_bytes + holding.unsent_bytes;
                 // The size of a call is an estimate, and the allocator cannot reuse all that thousands have freed.
                 let margin_bytes = self.total.call_bytes / 2;
                 self.is_excessive(own_bytes, need.bytes + margin_bytes).then_some(Shortage::Calls)
             }
-            Kind::Request { earlier_bytes, announced_bytes } => {
+            HoldingKind::Request { earlier_bytes, announced_bytes } => {
                 let coming_bytes = announced_bytes.saturating_sub(earlier_bytes).max(need.bytes);
                 let fits = self.fits_request(holding.request_bytes, earlier_bytes, coming_bytes);
                 (!fits).then_some(Shortage::LargeRequests)
             }
         };
 
-        let Some(shortage) = shortage else { return Answer::Admit(self.grant(id, need)) };
+        let Some(shortage) = shortage else { return AccountAnswer::Admit(self.grant(id, need)) };
         if shortage != Shortage::Calls {
             self.count_refusal(id);
         }
-        Answer::Refuse(shortage)
+        AccountAnswer::Refuse(shortage)
     }
 
     fn count_refusal(&mut self, id: ConnectionId) {
@@ -307,7 +307,7 @@ impl<W> Account<W> {
 
     pub fn release(&mut self, grant: Grant) {
         let Grant { connection, need, round, .. } = grant;
-        if let Kind::Turn(lane) = need.kind {
+        if let HoldingKind::Turn(lane) = need.kind {
             self.end_turn(connection, lane, need.bytes, round);
             return self.admit_waiting(connection);
         }
@@ -315,7 +315,7 @@ impl<W> Account<W> {
         self.total.remove(need);
         let Some(record) = self.connections.get_mut(&connection) else { return };
         record.holding.remove(need);
-        if need.kind == Kind::Unsent {
+        if need.kind == HoldingKind::Unsent {
             record.active_at = self.now;
             self.admit_waiting(connection);
         }
@@ -350,12 +350,12 @@ impl<W> Account<W> {
     fn grant(&mut self, id: ConnectionId, need: Need) -> Grant {
         let record = self.connections.get_mut(&id).expect("the caller has found it");
         let is_unhindered = self.turns.has_no_writes();
-        if let Kind::Turn(lane) = need.kind {
+        if let HoldingKind::Turn(lane) = need.kind {
             self.turns.begin(&mut record.queues, lane, need.bytes);
         } else {
             match need.kind {
-                Kind::Call => record.streamed.subtract(self.scale.small_bytes),
-                Kind::Request { .. } => record.streamed.subtract(need.bytes),
+                HoldingKind::Call => record.streamed.subtract(self.scale.small_bytes),
+                HoldingKind::Request { .. } => record.streamed.subtract(need.bytes),
                 _ => {}
             }
             record.holding.add(need);

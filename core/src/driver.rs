@@ -20,7 +20,7 @@ use crate::wal::scrub::LogScrub;
 use crate::wal::{Layout, LayoutConfig, Watermark, watermark};
 
 /// A data directory on which no operation fails.
-pub trait Disk {
+pub trait ReliableDisk {
     /// Performs these operations in order, each completely.
     fn perform(&mut self, ops: Vec<DiskOp>);
 
@@ -116,7 +116,7 @@ pub struct Driver {
 
 impl Driver {
     /// Opens a member as the server does. No file changes before its first turn. Errors: why the start is refused.
-    pub fn start(disk: &impl Disk, setup: &Setup, seed: u64, now: Instant) -> Result<Driver, String> {
+    pub fn start(disk: &impl ReliableDisk, setup: &Setup, seed: u64, now: Instant) -> Result<Driver, String> {
         let Config { state_version_max, ref limits, .. } = setup.config;
         let source = &mut ReadWith(|path: &str, offset, len| disk.read_part(path, offset, len));
         let Recovered { found, checkpoints } =
@@ -172,7 +172,7 @@ impl Driver {
     }
 
     /// Steps the node, and begins the writes that it requests. A password is its own hash.
-    pub fn take_turn(&mut self, disk: &mut impl Disk, now: Instant, has_tick: bool) {
+    pub fn take_turn(&mut self, disk: &mut impl ReliableDisk, now: Instant, has_tick: bool) {
         if !std::mem::replace(&mut self.has_taken_turn, true) {
             disk.perform(self.layout.clean_up());
             disk.perform(self.checkpoints.clean_up());
@@ -187,7 +187,7 @@ impl Driver {
         self.effects.list = effects;
     }
 
-    fn perform(&mut self, disk: &mut impl Disk, effect: &Effect) {
+    fn perform(&mut self, disk: &mut impl ReliableDisk, effect: &Effect) {
         match *effect {
             Effect::Append { ref frames, through } => {
                 let mut ops = self.layout.append(frames, through);
@@ -242,14 +242,14 @@ impl Driver {
     }
 
     /// Finishes all that the node has requested from the disk.
-    pub fn finish_writes(&mut self, disk: &mut impl Disk) {
+    pub fn finish_writes(&mut self, disk: &mut impl ReliableDisk) {
         self.store_ledger(disk);
         self.flush_log(disk);
         self.finish_checkpoint_step(disk);
     }
 
     /// Writes the ledger, if the node has requested that.
-    pub fn store_ledger(&mut self, disk: &mut impl Disk) {
+    pub fn store_ledger(&mut self, disk: &mut impl ReliableDisk) {
         if let Some(contents) = self.ledger.take() {
             disk.perform(ledger::plan(contents));
             self.inputs.push(Input::LedgerStored);
@@ -257,7 +257,7 @@ impl Driver {
     }
 
     /// Makes the last append durable.
-    pub fn flush_log(&mut self, disk: &mut impl Disk) {
+    pub fn flush_log(&mut self, disk: &mut impl ReliableDisk) {
         let Some(append) = self.unflushed.take() else { return };
         disk.perform(vec![DiskOp::Sync { file: append.file.clone() }]);
 
@@ -274,7 +274,7 @@ impl Driver {
     }
 
     /// Performs the step of a checkpoint that the node has requested.
-    pub fn finish_checkpoint_step(&mut self, disk: &mut impl Disk) {
+    pub fn finish_checkpoint_step(&mut self, disk: &mut impl ReliableDisk) {
         let Some(step) = self.checkpoint_step.take() else { return };
         if matches!(step, CheckpointStep::End { .. }) {
             self.checkpoint_scrub = None;
@@ -285,7 +285,7 @@ impl Driver {
     }
 
     /// Lets that step fail, as on a full disk.
-    pub fn fail_checkpoint_step(&mut self, disk: &mut impl Disk) {
+    pub fn fail_checkpoint_step(&mut self, disk: &mut impl ReliableDisk) {
         // The removal of a file needs no space.
         let step = self.checkpoint_step.take_if(|step| !matches!(step, CheckpointStep::Abort));
         let Some(step) = step else { return self.finish_checkpoint_step(disk) };
@@ -297,7 +297,7 @@ impl Driver {
 
     /// Scrubs the next chunk of the log, unless an append is in progress. Returns the damage that it has reported to
     /// the node.
-    pub fn scrub_log(&mut self, disk: &impl Disk, chunk_bytes: u64) -> Option<String> {
+    pub fn scrub_log(&mut self, disk: &impl ReliableDisk, chunk_bytes: u64) -> Option<String> {
         if self.is_flushing() {
             return None;
         }
@@ -312,7 +312,7 @@ impl Driver {
     }
 
     /// Scrubs the next chunk of a checkpoint. Returns the damage that it has reported to the node.
-    pub fn scrub_checkpoints(&mut self, disk: &impl Disk, chunk_bytes: u64) -> Option<String> {
+    pub fn scrub_checkpoints(&mut self, disk: &impl ReliableDisk, chunk_bytes: u64) -> Option<String> {
         // A report must not overtake the completion of a step.
         if self.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. })) {
             return None;

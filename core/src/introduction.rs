@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
-use crate::ledger::{Cause, Sighting};
+use crate::ledger::{DoubtCause, Sighting};
 use crate::raft::Position;
 use crate::seen::{HistoryId, RequestId};
 use crate::wal::frame::boot_record_of;
@@ -41,7 +41,7 @@ pub struct Introduction {
     /// The later entries of its log that add a voter, each with that voter.
     pub(crate) coming_voters: Vec<(LogIndex, MemberId)>,
     pub(crate) has_leader: bool,
-    pub(crate) doubt: Option<Cause>,
+    pub(crate) doubt: Option<DoubtCause>,
     /// It needs no further evidence of a loss, because it has stored a doubt or has caught up.
     pub(crate) is_warned: bool,
     /// This run has forced or restored a cluster, which has neither writes nor other members yet.

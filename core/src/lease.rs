@@ -13,7 +13,7 @@ use std::ops::Bound;
 
 use crate::base::{Key, KeyRange, LeaseId, LogIndex};
 use crate::footprint::{self, entry_bytes};
-use crate::stamp::Client;
+use crate::stamp::StampedClient;
 use crate::status::Status;
 
 /// The longest TTL that a client can request, in seconds.
@@ -80,7 +80,7 @@ struct Lease {
     remaining_s: i64,
     granted: LogIndex,
     keys: BTreeSet<Key>,
-    /// The encoded `Client` that has requested it. Empty if that is unknown.
+    /// The encoded `StampedClient` that has requested it. Empty if that is unknown.
     holder: Box<[u8]>,
 }
 
@@ -151,14 +151,16 @@ impl Leases {
     }
 
     /// The client that has requested a lease, as far as that is known.
-    pub(crate) fn holder(&self, id: LeaseId) -> Client {
-        let holder = self.by_id.get(&id).and_then(|lease| Client::decode(&mut &lease.holder[..]).ok());
+    pub(crate) fn holder(&self, id: LeaseId) -> StampedClient {
+        let holder = self.by_id.get(&id).and_then(|lease| StampedClient::decode(&mut &lease.holder[..]).ok());
         holder.unwrap_or_default()
     }
 
     /// Does nothing if there is no such lease.
-    pub(crate) fn set_holder(&mut self, id: LeaseId, holder: &Client) {
-        let Some(lease) = self.by_id.get_mut(&id).filter(|_| *holder != Client::default()) else { return };
+    pub(crate) fn set_holder(&mut self, id: LeaseId, holder: &StampedClient) {
+        let Some(lease) = self.by_id.get_mut(&id).filter(|_| *holder != StampedClient::default()) else {
+            return;
+        };
         let mut bytes = Vec::new();
         holder.encode(&mut bytes);
 

@@ -53,7 +53,7 @@ pub(crate) struct Skip {
 /// A member may have forgotten votes or entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    pub(crate) cause: Cause,
+    pub(crate) cause: DoubtCause,
     /// Identifies the doubt in [`Input::LossAccepted`](crate::Input::LossAccepted).
     pub id: u64,
     /// What the member waits for and why, in a sentence for the operator.
@@ -63,7 +63,7 @@ pub struct Doubt {
 /// Why a member doubts its log. A later cause is more serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum DoubtCause {
     /// A majority of the voters lacks an entry that another member knows to be committed. One of them has lost it, but
     /// nothing shows which.
     MissingCommit,
@@ -118,7 +118,7 @@ impl Ledger {
         self.sightings.get(&member).filter(|sighting| sighting.run == run).map(|sighting| sighting.frame)
     }
 
-    pub(crate) fn cause(&self) -> Option<Cause> {
+    pub(crate) fn cause(&self) -> Option<DoubtCause> {
         self.doubt.as_ref().map(|doubt| doubt.cause)
     }
 
@@ -131,7 +131,7 @@ impl Ledger {
     pub(crate) fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         let e = &mut Encoder(&mut body);
-        Cause::encode(self.cause(), e.u64(self.owner.0).u64(self.first_run));
+        DoubtCause::encode(self.cause(), e.u64(self.owner.0).u64(self.first_run));
         if let Some(doubt) = &self.doubt {
             e.u64(doubt.id).str(&doubt.explanation);
         }
@@ -160,7 +160,7 @@ impl Ledger {
         }
 
         let mut ledger = Ledger { owner: MemberId(d.u64()?), first_run: d.u64()?, ..Ledger::default() };
-        if let Some(cause) = Cause::decode(d)? {
+        if let Some(cause) = DoubtCause::decode(d)? {
             ledger.doubt = Some(Doubt { cause, id: d.u64()?, explanation: d.string()? });
         }
         for _ in 0..d.list_len()? {
@@ -213,33 +213,33 @@ impl Skip {
 impl Doubt {
     /// False if the others refuse the member whatever its operator accepts.
     pub fn may_be_accepted(&self) -> bool {
-        self.cause != Cause::Outdated
+        self.cause != DoubtCause::Outdated
     }
 }
 
-impl Cause {
-    pub(crate) fn encode(cause: Option<Cause>, e: &mut Encoder<'_>) {
+impl DoubtCause {
+    pub(crate) fn encode(cause: Option<DoubtCause>, e: &mut Encoder<'_>) {
         e.u8(match cause {
             None => 0,
-            Some(Cause::TornAppend) => 1,
-            Some(Cause::DamagedLedger) => 2,
-            Some(Cause::OlderLog) => 3,
-            Some(Cause::DamagedAppend) => 4,
-            Some(Cause::Outdated) => 5,
-            Some(Cause::MissingCommit) => 6,
+            Some(DoubtCause::TornAppend) => 1,
+            Some(DoubtCause::DamagedLedger) => 2,
+            Some(DoubtCause::OlderLog) => 3,
+            Some(DoubtCause::DamagedAppend) => 4,
+            Some(DoubtCause::Outdated) => 5,
+            Some(DoubtCause::MissingCommit) => 6,
         });
     }
 
     /// A cause that only a later release knows counts as the most serious one.
-    pub(crate) fn decode(d: &mut Decoder) -> Result<Option<Cause>, DecodeError> {
+    pub(crate) fn decode(d: &mut Decoder) -> Result<Option<DoubtCause>, DecodeError> {
         Ok(match d.u8()? {
             0 => None,
-            1 => Some(Cause::TornAppend),
-            2 => Some(Cause::DamagedLedger),
-            3 => Some(Cause::OlderLog),
-            4 => Some(Cause::DamagedAppend),
-            6 => Some(Cause::MissingCommit),
-            _ => Some(Cause::Outdated),
+            1 => Some(DoubtCause::TornAppend),
+            2 => Some(DoubtCause::DamagedLedger),
+            3 => Some(DoubtCause::OlderLog),
+            4 => Some(DoubtCause::DamagedAppend),
+            6 => Some(DoubtCause::MissingCommit),
+            _ => Some(DoubtCause::Outdated),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::disk::DiskOp;
-use crate::driver::Disk;
+use crate::driver::ReliableDisk;
 use crate::recover::{Listed, RecoverError, Recovered};
 use crate::state::STATE_VERSION;
 
@@ -54,7 +54,7 @@ impl MemoryDisk {
     }
 }
 
-impl Disk for MemoryDisk {
+impl ReliableDisk for MemoryDisk {
     fn perform(&mut self, ops: Vec<DiskOp>) {
         MemoryDisk::perform(self, ops);
     }

@@ -66,7 +66,7 @@ mod versions;
 mod view;
 
 pub use crate::boundary::PastSize;
-pub use crate::trust::{MajorityRuns, Remains, Report};
+pub use crate::trust::{HostReport, MajorityRuns, Remains};
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
 #[doc(hidden)]
 pub use disk_race::LogProgress;

@@ -16,7 +16,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::command::{decode_version, encode_version};
 use crate::encoded::Encoded;
-use crate::request::{Identity, Member};
+use crate::request::{Member, UserIdentity};
 use crate::status::Status;
 
 /// Version of this encoding.
@@ -93,11 +93,11 @@ pub enum PeerRequest {
     /// The index that has to be applied before a linearizable read.
     ReadIndex,
     /// Renew a lease.
-    KeepAlive { id: LeaseId, identity: Option<Identity> },
+    KeepAlive { id: LeaseId, identity: Option<UserIdentity> },
     /// The remaining time of a lease, and its keys if `keys` is set.
-    TimeToLive { id: LeaseId, keys: bool, identity: Option<Identity> },
+    TimeToLive { id: LeaseId, keys: bool, identity: Option<UserIdentity> },
     /// Make a learner a voter.
-    Promote { id: MemberId, identity: Option<Identity> },
+    Promote { id: MemberId, identity: Option<UserIdentity> },
     /// The hash of the receiver's data at a revision.
     DataHash { revision: i64 },
     /// The hash that the receiver recorded when it compacted at a revision.
@@ -307,21 +307,21 @@ fn encode_request(e: &mut Encoder<'_>, request: &PeerRequest) {
     }
 }
 
-fn encode_identity(e: &mut Encoder<'_>, identity: Option<&Identity>) {
+fn encode_identity(e: &mut Encoder<'_>, identity: Option<&UserIdentity>) {
     e.bool(identity.is_some());
-    if let Some(Identity { user, auth_revision }) = identity {
+    if let Some(UserIdentity { user, auth_revision }) = identity {
         // 0 stands for `None`: auth revisions start at 1.
         e.str(user).u64(auth_revision.unwrap_or(0));
     }
 }
 
-fn decode_identity(d: &mut Decoder) -> Result<Option<Identity>, DecodeError> {
+fn decode_identity(d: &mut Decoder) -> Result<Option<UserIdentity>, DecodeError> {
     if !d.bool()? {
         return Ok(None);
     }
     let user = d.string()?;
     let auth_revision = d.u64()?;
-    Ok(Some(Identity { user, auth_revision: (auth_revision > 0).then_some(auth_revision) }))
+    Ok(Some(UserIdentity { user, auth_revision: (auth_revision > 0).then_some(auth_revision) }))
 }
 
 fn decode_request(d: &mut Decoder) -> Result<PeerRequest, DecodeError> {

@@ -29,7 +29,7 @@ use crate::holdings::Holdings;
 use crate::lease::Deadlines;
 use crate::mvcc::CompactionHashes;
 use crate::peer::{Caller, PeerRequest};
-use crate::request::{Alarm, Identity, RangeRequest, Response, TxnRequest};
+use crate::request::{Alarm, RangeRequest, Response, TxnRequest, UserIdentity};
 use crate::state::State;
 use crate::status::Status;
 use job::Progress;
@@ -74,7 +74,7 @@ pub struct Read {
     pub caller: Caller,
     pub query: Query,
     /// Checked when the read starts, and for some queries again at its end.
-    pub identity: Option<Identity>,
+    pub identity: Option<UserIdentity>,
     pub deadline: Instant,
 }
 

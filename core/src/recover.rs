@@ -25,7 +25,7 @@ use crate::boundary::Limits;
 use crate::checkpoint::{self, Checkpoints, Fault};
 use crate::disk::round_up;
 use crate::state::{STATE_IS_NEWER, State};
-use crate::wal::{self, Damage, Dropped, Identity, Layout, LayoutConfig, Replayed, Resume};
+use crate::wal::{self, Damage, DroppedFrame, Identity, Layout, LayoutConfig, LogResume, Replayed};
 use catch_up::CatchUp;
 use reader::FileReader;
 
@@ -196,14 +196,14 @@ impl Found {
     }
 
     /// An incomplete write at the end of the log, which the previous run left.
-    pub fn dropped(&self) -> Option<&Dropped> {
+    pub fn dropped(&self) -> Option<&DroppedFrame> {
         self.log.dropped.as_ref()
     }
 }
 
 /// The layout that plans further operations on the log.
 pub fn layout(identity: Identity, config: LayoutConfig, found: Option<&Found>) -> Layout {
-    let resume = found.map_or_else(Resume::default, |found| found.log.resume.clone());
+    let resume = found.map_or_else(LogResume::default, |found| found.log.resume.clone());
     Layout::new(identity, config, resume)
 }
 
@@ -234,7 +234,7 @@ impl Files {
                 },
                 Some((checkpoint::files::DIR, name)) if is_own_file(&file.path) => {
                     match checkpoint::files::file_kind(name) {
-                        checkpoint::files::FileKind::Checkpoint { index } => {
+                        checkpoint::files::CheckpointFileKind::Checkpoint { index } => {
                             files.checkpoints.push((index, file.clone()));
                         }
                         _ => files.temporaries.push(file.path.clone()),

@@ -7,7 +7,7 @@ mod backup;
 mod concern;
 mod response;
 
-pub use auth::{AuthRequest, AuthResponse, Credentials, Identity, Permission, PermissionKind, Secret};
+pub use auth::{AuthRequest, AuthResponse, Credentials, Permission, PermissionKind, Secret, UserIdentity};
 pub(crate) use auth::{PASSWORD_BYTES_MAX, given_hash};
 pub use backup::{Backup, HistoryChunk, HistoryRequest};
 pub use concern::Concern;

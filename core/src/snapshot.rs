@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 
 use crate::auth::{decode_auth, encode_auth};
 use crate::base::{KeyRange, LeaseId, LogIndex, MemberId, Revision};
-use crate::checkpoint::{CheckpointStep, Header, Writer};
+use crate::checkpoint::{CheckpointEncoder, CheckpointHeader, CheckpointStep};
 use crate::cluster_version::Versions;
 use crate::codec::{DecodeError, Decoder, Encoder, take, take_slice};
 use crate::command::{decode_alarm, decode_target, decode_version, encode_target, encode_version};
@@ -19,7 +19,7 @@ use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
 use crate::peer::{decode_member, encode_member};
 use crate::seen::AppliedRequests;
 use crate::sizes::Sizes;
-use crate::stamp::{Administration, Client, LogClock, Stamps};
+use crate::stamp::{Administration, LogClock, StampedClient, Stamps};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::Identity;
 
@@ -49,7 +49,7 @@ const NO_META: DecodeError = DecodeError("a record before the meta record");
 
 /// A checkpoint being written.
 pub struct StateEncoder {
-    writer: Writer,
+    writer: CheckpointEncoder,
     index: LogIndex,
     revision: Revision,
     /// What is left of the header, meta, members, auth and leases, which were copied at the start.
@@ -72,9 +72,9 @@ impl StateEncoder {
     }
 
     pub(crate) fn with_sizes(state: &State, identity: Identity, sizes: &Sizes) -> StateEncoder {
-        let header = Header { identity, index: state.applied, term: state.applied_term };
+        let header = CheckpointHeader { identity, index: state.applied, term: state.applied_term };
         let mut head = BytesMut::new();
-        let mut writer = Writer::begin(&header, &mut head);
+        let mut writer = CheckpointEncoder::begin(&header, &mut head);
         writer.record(kind::META, &encode_meta(state), &mut head);
         writer.record(kind::MEMBERS, &encode_members(state), &mut head);
         if !state.auth.is_fresh() {
@@ -397,12 +397,12 @@ impl StateDecoder {
     }
 
     /// Builds the state in one call, for recovery, while no client waits.
-    pub fn finish(self, footer: &Header) -> Result<State, DecodeError> {
+    pub fn finish(self, footer: &CheckpointHeader) -> Result<State, DecodeError> {
         Ok(self.attach(footer)?.finish())
     }
 
     /// Call this after the last record. The result attaches keys to leases in slices.
-    pub fn attach(self, footer: &Header) -> Result<LeaseKeyLoader, DecodeError> {
+    pub fn attach(self, footer: &CheckpointHeader) -> Result<LeaseKeyLoader, DecodeError> {
         let mut state = self.state.ok_or(DecodeError("no meta record"))?;
         state.applied = footer.index;
         state.applied_term = footer.term;
@@ -493,7 +493,7 @@ fn decode_members(d: &mut Decoder, state: &mut State) -> Result<(), DecodeError>
 fn decode_holders(mut bytes: &[u8], state: &mut State) -> Result<(), DecodeError> {
     while !bytes.is_empty() {
         let id = LeaseId(i64::from_le_bytes(take(&mut bytes)?));
-        state.leases.set_holder(id, &Client::decode(&mut bytes)?);
+        state.leases.set_holder(id, &StampedClient::decode(&mut bytes)?);
     }
     Ok(())
 }

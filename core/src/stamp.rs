@@ -14,7 +14,7 @@ mod envelope;
 mod revisions;
 
 pub use administration::{AdminChange, Administration, Detail};
-pub use author::{Author, Cause, Client, ClientAddress, shortened};
+pub use author::{Author, Cause, ClientAddress, StampedClient, shortened};
 pub(crate) use block::Row;
 pub(crate) use clock::LeaderTime;
 pub use clock::{Beginning, LogClock, UnknownTime};
@@ -54,7 +54,7 @@ impl Stamps {
     pub(crate) fn add_admin_change(
         &mut self,
         revision: Revision,
-        client: &Client,
+        client: &StampedClient,
         operation: &str,
         details: &[Detail],
     ) {

@@ -14,7 +14,7 @@ use crate::backup::Backup;
 use crate::base::{LogIndex, MemberId, Term};
 use crate::command::{Action, Command, CommandHeader};
 use crate::conf::ConfChangeKind;
-use crate::ledger::{Cause, Ledger};
+use crate::ledger::{DoubtCause, Ledger};
 use crate::node::{BootError, resume};
 use crate::recover::Found;
 use crate::request::{RequestOp, Response, ResponseOp, TxnRequest, TxnResponse};
@@ -66,7 +66,7 @@ impl Conversion {
     /// Applies the entries that the member knows to be committed.
     pub fn begin(found: Found, ledger: &Ledger) -> Result<Conversion, ConversionError> {
         // etcd accepts a torn append in its own log too.
-        if found.log.tail() == Tail::Damaged || ledger.cause() > Some(Cause::TornAppend) {
+        if found.log.tail() == Tail::Damaged || ledger.cause() > Some(DoubtCause::TornAppend) {
             return Err(ConversionError::InDoubt);
         }
 

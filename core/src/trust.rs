@@ -31,7 +31,7 @@ use bytes::Bytes;
 use crate::base::{Lsn, MemberId};
 use crate::boundary::Effect;
 use crate::introduction::Introduction;
-use crate::ledger::{Cause, Ledger, Skip};
+use crate::ledger::{DoubtCause, Ledger, Skip};
 use crate::raft::{Consensus, Position, Restraint};
 use crate::state::State;
 use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
@@ -44,7 +44,7 @@ pub use lone_start::MajorityRuns;
 pub(crate) use origin::Origin;
 use processes::Processes;
 use refusals::Refusal;
-pub use removal::{Remains, Report};
+pub use removal::{HostReport, Remains};
 
 /// A member counts as present for this time after an introduction. Those are repeated once a second.
 const PRESENCE_NS: u64 = 2_500_000_000;
@@ -178,12 +178,12 @@ impl Trust {
             return;
         }
         if is_damaged {
-            self.begin_doubt(Cause::DamagedLedger);
+            self.begin_doubt(DoubtCause::DamagedLedger);
         }
         let has_others = self.origin.members.voters().any(|voter| voter.id != id);
         match self.origin.tail {
-            Tail::Torn if has_others && !self.is_impatient => self.begin_doubt(Cause::TornAppend),
-            Tail::Damaged => self.begin_doubt(Cause::DamagedAppend),
+            Tail::Torn if has_others && !self.is_impatient => self.begin_doubt(DoubtCause::TornAppend),
+            Tail::Damaged => self.begin_doubt(DoubtCause::DamagedAppend),
             Tail::Torn | Tail::Clean => {}
         }
     }
@@ -291,7 +291,7 @@ impl Trust {
 
     /// Whether the log must not be written yet. New entries would hide the damage from the next start.
     pub fn holds_log(&self) -> bool {
-        let is_serious = self.ledger.current.cause() >= Some(Cause::DamagedAppend);
+        let is_serious = self.ledger.current.cause() >= Some(DoubtCause::DamagedAppend);
         (is_serious && self.ledger.has_unstored_doubt()) || self.is_stopping()
     }
 

@@ -8,7 +8,7 @@ mod words;
 
 use crate::base::{LogIndex, MemberId};
 use crate::introduction::Objection;
-use crate::ledger::Cause;
+use crate::ledger::DoubtCause;
 
 /// What a member does with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +42,9 @@ pub enum Reason {
     /// It cannot have a leader, because these voters are absent or in doubt.
     NoMajority { lacking: Vec<Named> },
     /// This member, `own`, may have forgotten votes or entries.
-    Doubt { own: Named, cause: Cause, awaited: Awaited },
+    Doubt { own: Named, cause: DoubtCause, awaited: Awaited },
     /// It has such a doubt, and no other voter that could end it.
-    AloneInDoubt { own: Named, cause: Cause },
+    AloneInDoubt { own: Named, cause: DoubtCause },
     /// Its data has no other voter, but a member with other data counts it as a voter.
     Claimed { by: Named },
     /// The cluster has had a run of this member that its directory lacks, and it cannot make up for that. Without a

@@ -22,9 +22,11 @@ pub mod segment;
 
 #[doc(hidden)]
 pub use frame::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, RawFrame};
-pub use layout::{Layout, LayoutConfig, Resume};
+pub use layout::{Layout, LayoutConfig, LogResume};
 #[doc(hidden)]
-pub use replay::{Damage, Dropped, EntryFrame, Replay, Replayed, SEGMENT_HEAD_LEN, Why, needless_segments};
+pub use replay::{
+    Damage, DroppedFrame, EntryFrame, Replay, Replayed, SEGMENT_HEAD_LEN, Why, needless_segments,
+};
 #[doc(inline)]
 pub use segment::Identity;
 #[doc(hidden)]

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-pub use client::{Client, Traffic};
+pub use client::{ConnectedClient, Traffic};
 pub use connection::Connection;
 pub(crate) use connection::OpenSocket;
 #[cfg(not(madsim))]
@@ -20,7 +20,7 @@ use holdfast_core::Node;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::UNREAD_NS;
 use holdfast_core::clients::{
-    Account, Answer, ConnectionId, Decision, Grant, Holding, InNode, Need, Shortage,
+    Account, AccountAnswer, ConnectionId, Decision, Grant, Holding, InNode, Need, Shortage,
 };
 use holdfast_core::memory::{ClientShare, MODEST_BYTES};
 use holdfast_core::request::Credentials;
@@ -131,10 +131,10 @@ impl ConnectionMemory {
     }
 
     /// The clients, beginning with the one that holds most.
-    pub fn clients(&self) -> Vec<Client> {
+    pub fn clients(&self) -> Vec<ConnectedClient> {
         let clients = self.with(Account::clients);
         let open = lock(&self.0.open);
-        clients.into_iter().filter_map(|client| Client::find(client, &open.all)).collect()
+        clients.into_iter().filter_map(|client| ConnectedClient::find(client, &open.all)).collect()
     }
 
     /// Reports what each connection holds in the node. Returns `Account::reclaimable_bytes`.
@@ -183,12 +183,12 @@ impl ConnectionMemory {
         self.charge(self.with(|account| account.ask(id, need)))
     }
 
-    fn charge(&self, answer: Answer) -> Result<Charge, Status> {
+    fn charge(&self, answer: AccountAnswer) -> Result<Charge, Status> {
         match answer {
-            Answer::Admit(grant) => Ok(Charge { memory: self.clone(), grant: Some(grant) }),
-            Answer::Refuse(shortage) => Err(self.refusal(shortage)),
-            Answer::Disconnect => Err(closed()),
-            Answer::Wait => unreachable!("only turns wait, and `Connection::take_turn` handles that"),
+            AccountAnswer::Admit(grant) => Ok(Charge { memory: self.clone(), grant: Some(grant) }),
+            AccountAnswer::Refuse(shortage) => Err(self.refusal(shortage)),
+            AccountAnswer::Disconnect => Err(closed()),
+            AccountAnswer::Wait => unreachable!("only turns wait, and `Connection::take_turn` handles that"),
         }
     }
 

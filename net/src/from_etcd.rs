@@ -21,9 +21,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-pub use client::{Client, Hash, RequestError, is_etcd};
+pub use client::{EtcdConnection, Hash, RequestError, is_etcd};
 use comparison::Comparisons;
-pub use comparison::{Leadership, Users};
+pub use comparison::{EtcdLeader, Users};
 use holdfast_core::base::{LogIndex, MemberId};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::etcd_peer::may_come_from_etcd;
@@ -33,7 +33,7 @@ use holdfast_etcd_files::directory::messages::RaftMessage;
 pub use holdfast_etcd_files::directory::remedy_for_version;
 pub use holdfast_etcd_files::directory::{Checked, EARLIEST, messages, supported_version, write};
 pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
-use snapshot::Snapshots;
+use snapshot::EtcdSnapshots;
 use tokio::sync::watch;
 use translation::Translation;
 
@@ -47,7 +47,7 @@ const DISMISS_AFTER: Duration = Duration::from_secs(1);
 pub struct EtcdPeers {
     shared: Shared,
     translation: Translation,
-    snapshots: Snapshots,
+    snapshots: EtcdSnapshots,
     comparisons: Comparisons,
     /// The commit index at the start of this member.
     replay_end: LogIndex,
@@ -82,7 +82,7 @@ impl EtcdPeers {
     pub fn new(shared: Shared, node: &Node, rules: Rules, directory: PathBuf) -> Arc<EtcdPeers> {
         Arc::new(EtcdPeers {
             translation: Translation::new(shared.identity.member_id, rules),
-            snapshots: Snapshots::new(directory),
+            snapshots: EtcdSnapshots::new(directory),
             comparisons: Comparisons::new(),
             replay_end: LogIndex(node.gauges().committed),
             stage: watch::Sender::new(Stage::Unknown),
@@ -126,9 +126,9 @@ impl EtcdPeers {
     }
 
     /// Opens a further connection to one of `members`.
-    pub async fn client(&self, member: MemberId) -> Result<Client, RequestError> {
+    pub async fn client(&self, member: MemberId) -> Result<EtcdConnection, RequestError> {
         let url = self.connected().get(&member).ok_or(RequestError::NotConnected)?.url.clone();
-        Client::connect(&self.shared.transport, &url).await
+        EtcdConnection::connect(&self.shared.transport, &url).await
     }
 
     fn stage(&self) -> Stage {

@@ -28,7 +28,7 @@ use std::task::{Context, Poll};
 pub use access::Access;
 use access::host_header_error;
 use bytes::{Bytes, BytesMut};
-use call::Caller;
+use call::HttpCaller;
 use futures_util::StreamExt;
 use futures_util::future::{self, TryFutureExt};
 use holdfast_core::request::{AuthRequest, AuthResponse, Request, Response as CoreResponse};
@@ -255,7 +255,7 @@ where
         method: &Method,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
-        let caller = Caller::of(&request)?;
+        let caller = HttpCaller::of(&request)?;
         let accepts_trailers = trailers::are_accepted(request.headers());
         let frame = self.read_request(method, &caller, request.into_body()).await?;
         let replies = call::call(self.services.clone(), method, caller, whole_body(frame)).await;
@@ -273,7 +273,7 @@ where
         method: &Method,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
-        let caller = Caller::of(&request)?;
+        let caller = HttpCaller::of(&request)?;
         let (frames, request_error) = if method.is_client_streaming {
             stream::requests(method.clone(), request.into_body(), self.bytes_max())
         } else {
@@ -282,7 +282,7 @@ where
         };
         let replies = call::call(self.services.clone(), method, caller, frames).await;
         let texts = LongTexts::default();
-        let mut lines = stream::Lines::new(replies, request_error, texts.clone());
+        let mut lines = stream::JsonLines::new(replies, request_error, texts.clone());
         // The first reply or error determines the status code of the response.
         let (code, first) = lines.first().await;
         let is_empty = first.is_none();
@@ -301,7 +301,7 @@ where
     }
 
     /// Reads the only request of a call, and converts it to a gRPC frame.
-    async fn read_request(&self, method: &Method, caller: &Caller, body: Body) -> Result<Bytes, Status> {
+    async fn read_request(&self, method: &Method, caller: &HttpCaller, body: Body) -> Result<Bytes, Status> {
         let bytes_max = self.bytes_max();
         let announced_bytes = body.size_hint().lower();
         let held = HeldRequest::begin(self.settings.core_handle.connection_memory(), caller.connection());

@@ -32,5 +32,5 @@ pub use listener::{Bound, Listener, keep_alive};
 pub(crate) use long_text::{LongText, LongTexts, copy_text};
 pub use peer::{PROTOCOL_HEADER, serve_peers, serve_waiting_host};
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
-pub use socket::{Options, Security, serve};
+pub use socket::{PortSecurity, SocketOptions, serve};
 pub use stand_in::StandIn;

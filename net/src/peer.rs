@@ -107,7 +107,7 @@ impl ConnectionKind {
 
 /// Why this member cannot connect to another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct DialFailure {
     /// The peer URL that was tried last.
     pub url: String,
     pub why: String,
@@ -124,7 +124,7 @@ pub enum PeerEvent {
     /// Messages that were recently put into the member's outbox may not have reached it.
     Unreachable { member: MemberId },
     /// The member `from` cannot connect to this one, and sends its messages on the connection that this one opened.
-    UnreachableFrom { from: MemberId, failure: Failure },
+    UnreachableFrom { from: MemberId, failure: DialFailure },
     /// Another member reports that this one was removed from the cluster.
     Removed,
     /// An etcd has sent what this release cannot apply, so this member has to stop.
@@ -141,7 +141,7 @@ pub enum PeerNote {
     /// A connection broke, or the first attempt to connect failed.
     Lost { member: MemberId, url: String, kind: ConnectionKind, why: String },
     /// The member has been unreachable for some time. Repeated while that lasts.
-    Unreachable { member: MemberId, failure: Failure },
+    Unreachable { member: MemberId, failure: DialFailure },
     /// This member refused a hello or a message.
     Refused { from: MemberId, why: String },
     /// The other member refused the hello of this one.

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use holdfast_core::clients::{Kind, Need};
+use holdfast_core::clients::{HoldingKind, Need};
 use tonic::Status;
 
 use crate::connection_memory::{Charge, Connection, ConnectionMemory, OpenSocket, lock};
@@ -60,7 +60,7 @@ impl HeldRequest {
             return Ok(());
         }
 
-        let kind = Kind::Request { earlier_bytes, announced_bytes: arrived.announced_bytes };
+        let kind = HoldingKind::Request { earlier_bytes, announced_bytes: arrived.announced_bytes };
         let part = self.connection.memory().ask(self.connection.id(), Need { kind, bytes })?;
         match &mut arrived.charge {
             Some(charge) => charge.join(part),

@@ -13,7 +13,7 @@ use crate::filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
 use crate::format::{
     COUNT, FLAG, Format, Group, Links, Member, Name, Number, OneOf, Plain, TEXT, TIME, Within, Worded, quoted,
 };
-use crate::holder::{CLOCK_RATE_MAX, Holder};
+use crate::holder::{CLOCK_RATE_MAX, HolderStep};
 use crate::link_fault::{LinkFault, side_fields};
 use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::named_enum;
@@ -83,7 +83,7 @@ pub enum Action {
     /// the list of all members, instead of as a cluster of their own.
     RestoreApart { members: MemberGroup, backup: Option<String>, keeps_members: bool },
     /// Starts a holder.
-    Holder(Holder),
+    Holder(HolderStep),
     /// The holder with this name gives up its lock, and ends.
     Unlock(String),
     /// Restarts a member with the program of another release, whose newest version of the state is `state_version`.
@@ -163,7 +163,7 @@ impl Kind for Action {
         ("force_new_cluster", || Action::ForceNewCluster(ONE)),
         ("force", || Action::Force(ONE)),
         ("restore_apart", || Action::RestoreApart { members: MANY, backup: None, keeps_members: false }),
-        ("holder", || Action::Holder(Holder::default())),
+        ("holder", || Action::Holder(HolderStep::default())),
         ("unlock", || Action::Unlock(String::new())),
         ("change_release", || Action::ChangeRelease { member: ONE, state_version: STATE_VERSION }),
         ("clog", || Action::Clog { from: ONE, to: ONE, lasts_ns: 0 }),

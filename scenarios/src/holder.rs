@@ -18,7 +18,7 @@ const WRITE_PAUSE_NS_MIN: u64 = 10 * MS;
 
 /// How a step starts a holder.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Holder {
+pub struct HolderStep {
     pub name: String,
     /// The name of the lock or the election.
     pub lock: String,
@@ -55,9 +55,9 @@ pub enum HolderFault {
     Isolate,
 }
 
-impl Default for Holder {
-    fn default() -> Holder {
-        Holder {
+impl Default for HolderStep {
+    fn default() -> HolderStep {
+        HolderStep {
             name: String::new(),
             lock: "lock".to_owned(),
             is_election: false,
@@ -70,7 +70,7 @@ impl Default for Holder {
     }
 }
 
-impl Holder {
+impl HolderStep {
     /// What it writes under its lock.
     pub fn write(&self) -> PutRequest {
         PutRequest {

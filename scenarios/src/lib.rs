@@ -34,7 +34,7 @@ pub use action::{
     Accident, Action, CrashTrigger, Damage, DamageKind, Down, FlushFault, Part, STATE_VERSIONS,
 };
 pub use filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
-pub use holder::{CLOCK_RATE_MAX, Holder, HolderFault};
+pub use holder::{CLOCK_RATE_MAX, HolderFault, HolderStep};
 pub use link_fault::{HolderLink, LinkFault};
 pub use member_names::{InvalidNames, MemberNames, NameList};
 pub use members::{Cluster, MemberGroup, MemberRef, UnresolvedMember, links, member_number};

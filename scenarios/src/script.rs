@@ -11,7 +11,7 @@ use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 use crate::action::{Action, Down};
 use crate::fields::Fields;
 use crate::format::{COUNT, Format, Group, INTEGER, Member, Number, TEXT};
-use crate::holder::Holder;
+use crate::holder::HolderStep;
 use crate::member_names::MemberNames;
 use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::step::{Expect, ExpectedResponse, ScenarioStep, StepRequest, When};
@@ -170,7 +170,7 @@ impl Known {
     fn check_holders(&mut self, step: &ScenarioStep, at: usize) -> Read<()> {
         let refuse = |what: String| Err(FileError::new(at, what));
 
-        if let Action::Holder(Holder { name, .. }) = &step.action {
+        if let Action::Holder(HolderStep { name, .. }) = &step.action {
             let is_reserved =
                 ["", "leader", "old_leader", "follower", "all", "rest"].contains(&name.as_str());
             let is_of_member = self.given_member(name).or(member_number(name)).is_some();

@@ -6,7 +6,7 @@ pub mod table;
 use std::process::ExitCode;
 
 use holdfast_ctl::output::{print, print_error_line};
-use holdfast_member::config::{self, Exit, LogSettings, StartAction, help};
+use holdfast_member::config::{self, LogSettings, StartAction, StartRefusal, help};
 use holdfast_member::host::{huge_pages, memory, open_files};
 use holdfast_member::{logs, serve};
 
@@ -35,7 +35,7 @@ fn run_member() -> ExitCode {
 }
 
 /// Reports why the settings are refused.
-fn refuse(Exit { code, problems }: Exit) -> ExitCode {
+fn refuse(StartRefusal { code, problems }: StartRefusal) -> ExitCode {
     if code == 2 {
         print_error_line(&format!("{}\n{}", problems.join("\n"), help::usage().trim_end()));
     } else {

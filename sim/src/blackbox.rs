@@ -49,7 +49,7 @@ impl fmt::Display for Conflict {
 
 /// The result for a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Judgement {
     /// An order explains the history.
     Ok,
     /// No order explains it.
@@ -74,14 +74,14 @@ pub const CHECKS: [&str; 11] = [
 ];
 
 /// Checks a history.
-pub fn check(history: &ClientHistory) -> Verdict {
+pub fn check(history: &ClientHistory) -> Judgement {
     explain(history).0
 }
 
 /// Checks a history, and returns the order that was found.
-pub fn explain(history: &ClientHistory) -> (Verdict, Option<Explanation>) {
+pub fn explain(history: &ClientHistory) -> (Judgement, Option<Explanation>) {
     match Constraints::of(history) {
         Ok(constraints) => search::search(&constraints),
-        Err(conflict) => (Verdict::Violation(conflict), None),
+        Err(conflict) => (Judgement::Violation(conflict), None),
     }
 }

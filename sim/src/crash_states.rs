@@ -33,7 +33,7 @@ const DRAWS: u64 = 12;
 
 /// What was checked, and how often.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Report {
+pub struct CrashCounts {
     pub scripts: u64,
     pub states: u64,
     pub runs: u64,
@@ -52,8 +52,8 @@ pub struct Failure {
 }
 
 /// Checks at least `count` crash states, of scripts whose seeds derive from `base`.
-pub fn check_crash_states(base: u64, count: u64) -> Result<Report, Failure> {
-    let mut report = Report::default();
+pub fn check_crash_states(base: u64, count: u64) -> Result<CrashCounts, Failure> {
+    let mut report = CrashCounts::default();
     while report.states < count {
         let seed = derive(base, report.scripts);
         Script::new(seed).run(&mut report).map_err(|what| Failure { seed, what })?;
@@ -105,7 +105,7 @@ impl Script {
         }
     }
 
-    fn run(&mut self, report: &mut Report) -> Result<(), String> {
+    fn run(&mut self, report: &mut CrashCounts) -> Result<(), String> {
         for _ in 0..2 + self.rng.below(5) {
             report.runs += 1;
             let recovered = recover_disk(&self.disk).map_err(|e| format!("refused: {e}"))?;
@@ -137,7 +137,7 @@ impl Script {
     }
 
     /// Works until the power fails, and checks crash states then.
-    fn run_until_power_loss(&mut self, run: &mut ServerRun, report: &mut Report) -> Result<(), String> {
+    fn run_until_power_loss(&mut self, run: &mut ServerRun, report: &mut CrashCounts) -> Result<(), String> {
         let steps = 3 + self.rng.below(25);
         let mut ops = run.layout.clean_up();
         ops.extend(run.checkpoints.clean_up());
@@ -166,7 +166,12 @@ impl Script {
     }
 
     /// Appends one batch of frames. False if the power failed.
-    fn append(&mut self, run: &mut ServerRun, is_boot: bool, report: &mut Report) -> Result<bool, String> {
+    fn append(
+        &mut self,
+        run: &mut ServerRun,
+        is_boot: bool,
+        report: &mut CrashCounts,
+    ) -> Result<bool, String> {
         let batch = Lsn(run.writer.last().0 + 1);
         let mut bytes = BytesMut::new();
         for i in 0..1 + self.rng.below(3) {
@@ -201,7 +206,7 @@ impl Script {
     }
 
     /// Writes a checkpoint at the last acknowledged entry, then reclaims the log up to the previous checkpoint.
-    fn write_checkpoint(&mut self, run: &mut ServerRun, report: &mut Report) -> Result<bool, String> {
+    fn write_checkpoint(&mut self, run: &mut ServerRun, report: &mut CrashCounts) -> Result<bool, String> {
         if self.index <= run.newest {
             return Ok(true);
         }
@@ -233,7 +238,7 @@ impl Script {
 
     /// Performs operations in order. Before each, the power fails with probability `power`; then the possible states of
     /// the disk are checked, and the result is false.
-    fn perform(&mut self, ops: Vec<DiskOp>, power: f64, report: &mut Report) -> Result<bool, String> {
+    fn perform(&mut self, ops: Vec<DiskOp>, power: f64, report: &mut CrashCounts) -> Result<bool, String> {
         for op in ops {
             if self.rng.chance(power) {
                 self.draw_states(report)?;
@@ -247,7 +252,7 @@ impl Script {
         Ok(true)
     }
 
-    fn draw_states(&mut self, report: &mut Report) -> Result<(), String> {
+    fn draw_states(&mut self, report: &mut CrashCounts) -> Result<(), String> {
         for _ in 0..DRAWS {
             let mut disk = self.disk.clone();
             disk.reseed(self.rng.next());
@@ -295,7 +300,7 @@ impl Script {
 
     /// Damages random files. Recovery must refuse the disk, or find everything unchanged except for at most the last
     /// append.
-    fn damage(&mut self, report: &mut Report) -> Result<(), String> {
+    fn damage(&mut self, report: &mut CrashCounts) -> Result<(), String> {
         let names: Vec<String> = [self.disk.list("wal"), self.disk.list("ckpt")].concat();
         for _ in 0..6 {
             if names.is_empty() {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::disk::DiskOp;
-use holdfast_core::driver::Disk;
+use holdfast_core::driver::ReliableDisk;
 use holdfast_core::recover::Listed;
 
 use crate::disk::{DiskError, SimDisk, Sync};
@@ -58,7 +58,7 @@ impl SimDisk {
 }
 
 /// For a disk without faults, whose operations take no time.
-impl Disk for SimDisk {
+impl ReliableDisk for SimDisk {
     fn perform(&mut self, ops: Vec<DiskOp>) {
         for op in &ops {
             let performed = self.begin(op).and_then(|flush| flush.map_or(Ok(()), |flush| self.end(flush)));

@@ -95,7 +95,7 @@ pub fn program() -> &'static str {
 
 /// Result of a successful seed.
 #[derive(Clone, Debug, Default)]
-pub struct Report {
+pub struct SeedReport {
     pub counts: Counts,
     pub marks: Marks,
     pub excuses: Excuses,
@@ -124,26 +124,30 @@ pub fn arguments(plan: &Plan) -> String {
     format!("{source} --seed {:#018x}{planted}", plan.seed)
 }
 
-pub fn run_small(world: SmallWorld, seed: u64, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
+pub fn run_small(
+    world: SmallWorld,
+    seed: u64,
+    keeps_lines: bool,
+) -> (Result<SeedReport, Failure>, Vec<String>) {
     let transcript = Transcript::new(keeps_lines);
     let outcome = world.run(seed, &transcript);
 
     let trace_hash = transcript.hash();
     let result = match outcome {
-        Ok(()) => Ok(Report { trace_hash, ..Report::default() }),
+        Ok(()) => Ok(SeedReport { trace_hash, ..SeedReport::default() }),
         Err(violation) => Err(Job::Small(world, seed).failure(violation, trace_hash)),
     };
     (result, transcript.take_lines())
 }
 
 /// Runs one plan. A panic of the core counts as a failure.
-pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
+pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<SeedReport, Failure>, Vec<String>) {
     let (result, output) = run_world(World::new(plan, keeps_lines));
     (result, output.trace.into_lines())
 }
 
 /// Runs a world and checks its result. The output is available even after a panic.
-pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
+pub fn run_world(mut world: World) -> (Result<SeedReport, Failure>, RunOutput) {
     let seed = world.plan().seed;
     let origin = Origin::Profile(world.plan().profile);
     let arguments = arguments(world.plan()).into();
@@ -167,7 +171,7 @@ pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
     (result, output)
 }
 
-fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
+fn check_output(output: &RunOutput, seed: u64) -> Result<SeedReport, Violation> {
     if let Some(violation) = &output.failed {
         return Err(violation.clone());
     }
@@ -182,7 +186,7 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
     let pairs = Pairs::of(&output.plan, &marks);
     let trace_hash = output.trace.hash();
-    Ok(Report {
+    Ok(SeedReport {
         counts: output.counts,
         marks,
         excuses: output.excuses.clone(),
@@ -222,11 +226,11 @@ impl Job {
         }
     }
 
-    pub fn run(&self) -> Result<Report, Failure> {
+    pub fn run(&self) -> Result<SeedReport, Failure> {
         self.run_with_lines(false).0
     }
 
-    pub fn run_with_lines(&self, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
+    pub fn run_with_lines(&self, keeps_lines: bool) -> (Result<SeedReport, Failure>, Vec<String>) {
         match self {
             Job::Plan(plan) => run_plan((**plan).clone(), keeps_lines),
             Job::Small(world, seed) => run_small(*world, *seed, keeps_lines),
@@ -234,7 +238,7 @@ impl Job {
     }
 
     /// Both traces must be identical.
-    pub fn run_twice(&self) -> Result<Report, Failure> {
+    pub fn run_twice(&self) -> Result<SeedReport, Failure> {
         let first = self.run()?;
         let second = self.run()?;
         if first.trace_hash == second.trace_hash {
@@ -378,7 +382,7 @@ impl SeedRunner {
     }
 }
 
-fn trace_hash_of(result: &Result<Report, Failure>) -> u64 {
+fn trace_hash_of(result: &Result<SeedReport, Failure>) -> u64 {
     match result {
         Ok(report) => report.trace_hash,
         Err(failure) => failure.trace_hash,
@@ -386,7 +390,7 @@ fn trace_hash_of(result: &Result<Report, Failure>) -> u64 {
 }
 
 impl SeedResults {
-    fn add(&mut self, report: &Report) {
+    fn add(&mut self, report: &SeedReport) {
         self.counts.add(&report.counts);
         self.marks.count_run(&report.marks);
         self.excuses.add(&report.excuses);

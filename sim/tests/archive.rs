@@ -15,7 +15,7 @@ use std::panic::catch_unwind;
 
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::replay::Goal;
-use holdfast_archive::restore::{RestoreError, Restored};
+use holdfast_archive::restore::{ArchiveRestoreError, Restored};
 use holdfast_archive::uploader::Uploader;
 use holdfast_core::base::KeyRange;
 use holdfast_report::{Group, number, show};
@@ -199,7 +199,7 @@ fn uploader_that_starts_with_a_clock_ahead_makes_no_write_disappear() {
         let generation = world.catalog().generations.pop().expect("there is a backup");
         let restored = Restored::read(&world.store, &generation, goal, &KeyRange::all());
         assert!(
-            matches!(restored, Err(RestoreError::Ambiguous(_))),
+            matches!(restored, Err(ArchiveRestoreError::Ambiguous(_))),
             "seed {seed}: {:?}",
             restored.map(|it| it.moment)
         );

@@ -62,7 +62,7 @@ pub struct Recording {
 
 /// What was checked, and how often.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Report {
+pub struct PowerLossCounts {
     /// Number of disks that were booted.
     pub states: u64,
     /// Number of moments at which the power failed.
@@ -140,12 +140,12 @@ impl Losses {
     /// Loses power after every call. Where data can be lost, it does so several times, so that at least `states` disks
     /// are booted.
     /// Errors: acknowledged data that a disk lacks, or a disk that does not boot.
-    pub fn check(&self, seed: u64, states: u64) -> Result<Report, String> {
+    pub fn check(&self, seed: u64, states: u64) -> Result<PowerLossCounts, String> {
         let draws_max = states.div_ceil(self.moments_of_loss()?.max(1));
         let mut replayer = Replayer::new(SimDisk::new(seed, DiskFaults::default()));
         let mut acked = AckedState::default();
         let mut acknowledged = self.acknowledged.iter().peekable();
-        let mut report = Report::default();
+        let mut report = PowerLossCounts::default();
         for (number, record) in self.records.iter().enumerate() {
             replayer.play(&record.call).map_err(|error| format!("call {number}: {error}"))?;
             while let Some((_, write)) = acknowledged.next_if(|(call_count, _)| *call_count <= number + 1) {
@@ -272,14 +272,14 @@ impl Losses {
         let mut disk = replayer.disk;
         disk.faults.loss = [1, 0, 0, 0, 0];
         disk.faults.torn = 0.0;
-        Ok(self.check_after_power_loss(disk, &acked, &mut Report::default()).is_err())
+        Ok(self.check_after_power_loss(disk, &acked, &mut PowerLossCounts::default()).is_err())
     }
 
     fn check_after_power_loss(
         &self,
         mut disk: SimDisk,
         acked: &AckedState,
-        report: &mut Report,
+        report: &mut PowerLossCounts,
     ) -> Result<(), String> {
         let before = disk.counts;
         disk.lose_power();

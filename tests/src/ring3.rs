@@ -83,7 +83,7 @@ pub struct Run {
 
 /// The results of a run.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Report {
+pub struct Ring3Report {
     pub calls: u64,
     pub acknowledged: u64,
     pub events: u64,
@@ -202,7 +202,7 @@ impl Run {
 
     /// Repairs everything, and checks all observations of clients. If a check fails, panics with the seed and the path
     /// of the recorded history.
-    pub async fn end(mut self) -> Report {
+    pub async fn end(mut self) -> Ring3Report {
         self.links.set_all(LinkState::Open);
         for index in 0..self.served.len() {
             if !self.cluster.members[index].is_running() {
@@ -220,7 +220,7 @@ impl Run {
         }
     }
 
-    async fn check(&mut self) -> Result<Report, String> {
+    async fn check(&mut self) -> Result<Ring3Report, String> {
         settle(self.seed, self.served.clone(), self.shared.clone()).await?;
         let at = std::slice::from_ref(&self.served[self.seed as usize % self.served.len()]);
         let mut reader = Client::new(2000, self.seed, self.shared.clone(), at).without_early_cancellation();
@@ -237,7 +237,7 @@ impl Run {
         self.report(&truth)
     }
 
-    fn report(&self, truth: &[Keys]) -> Result<Report, String> {
+    fn report(&self, truth: &[Keys]) -> Result<Ring3Report, String> {
         let history = self.shared.history.lock().expect("no thread panics while it holds the lock");
         history.check(truth).map_err(|why| format!("safety/answers  {why}"))?;
         let is_decided = check_history(&history).map_err(|why| format!("safety/blackbox  {why}"))?;
@@ -247,7 +247,7 @@ impl Run {
                 self.seed
             );
         }
-        Ok(Report {
+        Ok(Ring3Report {
             calls: history.calls.len() as u64,
             acknowledged: history.acknowledged(),
             events: history.marks.get("watch_events").copied().unwrap_or(0),
@@ -273,8 +273,8 @@ impl Run {
     }
 }
 
-impl std::ops::AddAssign for Report {
-    fn add_assign(&mut self, other: Report) {
+impl std::ops::AddAssign for Ring3Report {
+    fn add_assign(&mut self, other: Ring3Report) {
         self.calls += other.calls;
         self.acknowledged += other.acknowledged;
         self.events += other.events;

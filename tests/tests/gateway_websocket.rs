@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use futures_util::{SinkExt, StreamExt};
-use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_net::tls::{Socket, TlsDialer, TlsSettings};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::http::{HttpReply, send, send_over};
 use holdfast_tests::pki::{Authority, Pair};
@@ -133,13 +133,13 @@ async fn unary_call_uses_the_first_message_and_closes_the_connection() {
 /// Makes TLS connections with this client certificate.
 fn tls_connector(server: &Server, ca: &Path, pair: &Pair) -> impl AsyncFn() -> TlsStream + use<> {
     let text = |path: &Path| path.to_str().expect("text").to_owned();
-    let settings = Settings {
+    let settings = TlsSettings {
         cert_file: text(&pair.cert),
         key_file: text(&pair.key),
         trusted_ca_file: text(ca),
-        ..Settings::default()
+        ..TlsSettings::default()
     };
-    let connector = Connector::new(settings).expect("good files");
+    let connector = TlsDialer::new(settings).expect("good files");
     let port = server.client_port;
     async move || {
         let socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");

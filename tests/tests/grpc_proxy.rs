@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 use futures_util::StreamExt;
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_net::tls::{Socket, TlsDialer, TlsSettings};
 use holdfast_report::Group;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{FailoverClient, ProcessCluster};
@@ -355,16 +355,16 @@ async fn tls_on_both_sides() {
     args.extend(["--tls-min-version=TLS1.2".to_owned(), "--tls-max-version=TLS1.3".to_owned()]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let _proxy = ProxyProcess::start_at(address, "grpc-proxy", &args, None);
-    let settings = Settings {
+    let settings = TlsSettings {
         trusted_ca_file: text(&ca),
         cert_file: text(&named.cert),
         key_file: text(&named.key),
-        ..Settings::default()
+        ..TlsSettings::default()
     };
-    let transport = PeerTransport::secure(Connector::new(settings.clone()).expect("good files"));
+    let transport = PeerTransport::secure(TlsDialer::new(settings.clone()).expect("good files"));
     let channel = transport.channel(&format!("https://{address}")).await.expect("it serves");
     assert!(Client::over(channel).put("k", "v").await.is_ok());
-    let connector = Connector::new(settings).expect("good files");
+    let connector = TlsDialer::new(settings).expect("good files");
     let healthy = async || {
         let socket = tokio::net::TcpStream::connect(address).await.expect("it listens");
         let stream = connector.connect("127.0.0.1", &[b"http/1.1"], Socket::Tcp(socket)).await;

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_net::tls::{Socket, TlsDialer, TlsSettings};
 use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::etcd::etcdctl;
@@ -110,8 +110,8 @@ async fn every_port_serves_any_server_name() {
     let proxy = ProxyProcess::start("grpc-proxy", &["--endpoints", &endpoint], None);
     let gateway = ProxyProcess::start("gateway", &["--endpoints", &endpoint], None);
     let peer: u16 = server.peer_url().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
-    let trusting = Settings { trusted_ca_file: ca.display().to_string(), ..Settings::default() };
-    let tls = Connector::new(trusting).expect("a good file");
+    let trusting = TlsSettings { trusted_ca_file: ca.display().to_string(), ..TlsSettings::default() };
+    let tls = TlsDialer::new(trusting).expect("a good file");
     for name in ["#initially=[http://127.0.0.1:2379]", "a:1,b:2", "/run/etcd.sock", "localhost:2379"] {
         let ports = [server.client_port, metrics, peer, proxy.address.port(), gateway.address.port()];
         for port in ports {

@@ -8,7 +8,7 @@ use holdfast_report::{is_linux, number};
 use holdfast_sim::rng::derive;
 use holdfast_tests::links::LinkState;
 use holdfast_tests::process::Signal;
-use holdfast_tests::ring3::{Plan, Report, Run};
+use holdfast_tests::ring3::{Plan, Ring3Report, Run};
 use tokio::time::sleep;
 
 /// Number of seeds in a plain `cargo test`.
@@ -84,7 +84,7 @@ async fn inject_fault(run: &mut Run) {
     }
 }
 
-async fn run_fault_phase(seed: u64) -> Report {
+async fn run_fault_phase(seed: u64) -> Ring3Report {
     let members = if seed.is_multiple_of(4) { 5 } else { 3 };
     let mut run = Run::start(Plan::new(seed, members)).await;
     run.await_writes(20).await;
@@ -113,13 +113,13 @@ async fn observations_of_clients_are_linearizable_under_faults() {
             .map(|n| (derive(base, n) & !3) | (n % 4))
             .collect(),
     };
-    let mut sum = Report::default();
+    let mut sum = Ring3Report::default();
     for seed in &seeds {
         let report = run_fault_phase(*seed).await;
         println!("seed {seed:#x}: {report:?}");
         sum += report;
     }
-    let Report { calls, acknowledged, events, revisions, faults, undecided } = sum;
+    let Ring3Report { calls, acknowledged, events, revisions, faults, undecided } = sum;
     println!(
         "ring3 seeds={} failed=0 faults={faults} ops={calls} acked={acknowledged} revisions={revisions} \
          events={events} undecided={undecided}",

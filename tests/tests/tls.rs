@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings, Version};
+use holdfast_net::tls::{TlsDialer, TlsSettings, TlsVersion};
 use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{STEADY, status};
@@ -75,14 +75,14 @@ fn is_ok(output: &Output, expected: &str) -> bool {
 }
 
 /// A transport for Holdfast's own client, with these TLS settings.
-fn transport(settings: Settings) -> PeerTransport {
-    PeerTransport::secure(Connector::new(settings).expect("good files"))
+fn transport(settings: TlsSettings) -> PeerTransport {
+    PeerTransport::secure(TlsDialer::new(settings).expect("good files"))
 }
 
-fn trusting(ca: &Path, pair: Option<&Pair>) -> Settings {
+fn trusting(ca: &Path, pair: Option<&Pair>) -> TlsSettings {
     let (cert_file, key_file) =
         pair.map_or((String::new(), String::new()), |pair| (text(&pair.cert), text(&pair.key)));
-    Settings { trusted_ca_file: text(ca), cert_file, key_file, ..Settings::default() }
+    TlsSettings { trusted_ca_file: text(ca), cert_file, key_file, ..TlsSettings::default() }
 }
 
 async fn put(transport: &PeerTransport, server: &Server, key: &str) -> Result<i64, String> {
@@ -170,8 +170,8 @@ async fn flags_restrict_tls_versions_and_cipher_suites() {
     let named = ["--cert-file", &cert, "--key-file", &key];
     let first = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let second = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
-    let client = |version: Version, suite: &str| {
-        transport(Settings {
+    let client = |version: TlsVersion, suite: &str| {
+        transport(TlsSettings {
             version_min: version,
             version_max: version,
             cipher_suites: vec![suite.to_owned()],
@@ -181,15 +181,15 @@ async fn flags_restrict_tls_versions_and_cipher_suites() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let flags = [&named[..], &["--tls-max-version", "TLS1.2", "--cipher-suites", first]].concat();
     let server = Server::start_as(Program::holdfast(), CLIENTS, scratch.path(), &flags);
-    assert!(put(&client(Version::Tls12, first), &server, "k").await.is_ok());
-    assert!(put(&client(Version::Tls12, second), &server, "k").await.is_err());
-    assert!(put(&client(Version::Tls13, first), &server, "k").await.is_err());
+    assert!(put(&client(TlsVersion::Tls12, first), &server, "k").await.is_ok());
+    assert!(put(&client(TlsVersion::Tls12, second), &server, "k").await.is_err());
+    assert!(put(&client(TlsVersion::Tls13, first), &server, "k").await.is_err());
     drop(server);
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let flags = [&named[..], &["--tls-min-version", "TLS1.3"]].concat();
     let server = Server::start_as(Program::holdfast(), CLIENTS, scratch.path(), &flags);
-    assert!(put(&client(Version::Tls12, first), &server, "k").await.is_err());
-    assert!(put(&client(Version::Tls13, first), &server, "k").await.is_ok());
+    assert!(put(&client(TlsVersion::Tls12, first), &server, "k").await.is_err());
+    assert!(put(&client(TlsVersion::Tls13, first), &server, "k").await.is_ok());
 }
 
 #[test]
@@ -266,7 +266,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(server: &Server, settings: Settings) -> Load {
+    fn start(server: &Server, settings: TlsSettings) -> Load {
         let end = Arc::new(AtomicBool::new(false));
         let count = Arc::new(AtomicU64::new(0));
         let endpoint = server.endpoint();

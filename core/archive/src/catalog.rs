@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::link::{Base, ClockStep, Head, Moment, Verdict};
+use crate::link::{ArchivedMoment, Base, CheckResult, ClockStep, Head};
 use crate::names::{BaseName, LinkName, Name, Reservation};
-use crate::objects::{Damage, Fault, Objects, ReadError, unless_damaged};
+use crate::objects::{DamagedObject, ObjectFault, ObjectReadError, Objects, unless_damaged};
 use crate::read_ahead::ReadAhead;
 
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct Generation {
     /// Oldest first: the bases that are kept and, after `Catalog::read_all`, the outdated ones that still exist.
     pub bases: Vec<Base>,
     /// The damage that shows without a read of all objects.
-    pub damage: Vec<Damage>,
+    pub damage: Vec<DamagedObject>,
     /// Those of the last link and of the links of `bases`, oldest first.
     pub clock_steps: Vec<ClockStep>,
     /// The links at which a gap ends.
@@ -34,7 +34,7 @@ pub struct Generation {
 }
 
 impl Catalog {
-    pub fn read(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+    pub fn read(objects: &dyn Objects) -> Result<Catalog, ObjectReadError> {
         let catalog = Catalog::read_once(objects)?;
         if catalog.generations.iter().all(|generation| generation.damage.is_empty()) {
             return Ok(catalog);
@@ -44,7 +44,7 @@ impl Catalog {
     }
 
     /// Like `read`, with the bases that `--keep` has given up. A copy that never deletes still has them.
-    pub fn read_all(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+    pub fn read_all(objects: &dyn Objects) -> Result<Catalog, ObjectReadError> {
         let objects = &ReadAhead::new(objects)?;
         let mut catalog = Catalog::read(objects)?;
         for generation in &mut catalog.generations {
@@ -53,7 +53,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    fn read_once(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+    fn read_once(objects: &dyn Objects) -> Result<Catalog, ObjectReadError> {
         let mut catalog = Catalog::default();
         let mut listed: BTreeMap<u32, Generation> = BTreeMap::new();
         for name in objects.list()? {
@@ -93,21 +93,21 @@ impl Generation {
     }
 
     /// The first and the last moment, without regard to gaps and damage.
-    pub fn extent(&self) -> Option<(Moment, Moment)> {
+    pub fn extent(&self) -> Option<(ArchivedMoment, ArchivedMoment)> {
         let last = self.head.as_ref()?.summary.end().not_before(self.bases.last()?.moment());
         Some((self.bases.first()?.moment(), last))
     }
 
     pub fn has_failed(&self) -> bool {
         !self.damage.is_empty()
-            || self.head.as_ref().is_none_or(|head| head.summary.verdict() != Verdict::Passed)
+            || self.head.as_ref().is_none_or(|head| head.summary.verdict() != CheckResult::Passed)
     }
 
     /// After a mismatch, the moment of the last base that has passed its check. Later ones may be wrong.
-    pub fn disputed_after(&self) -> Option<Moment> {
+    pub fn disputed_after(&self) -> Option<ArchivedMoment> {
         let summary = &self.head.as_ref()?.summary;
         let checked = self.bases.iter().rfind(|base| base.number <= summary.checked_base);
-        (summary.verdict() == Verdict::Mismatch).then(|| checked.map(Base::moment).unwrap_or_default())
+        (summary.verdict() == CheckResult::Mismatch).then(|| checked.map(Base::moment).unwrap_or_default())
     }
 
     pub(crate) fn link_name(&self, number: u64) -> LinkName {
@@ -128,7 +128,7 @@ impl Generation {
         is_beyond.then(|| self.base_name(*newest))
     }
 
-    fn read_kept_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+    fn read_kept_bases(&mut self, objects: &dyn Objects) -> Result<(), ObjectReadError> {
         let mut damage = Vec::new();
         let mut number = self.last_link();
         while number >= self.first_base() {
@@ -139,7 +139,7 @@ impl Generation {
         Ok(())
     }
 
-    fn add_outdated_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+    fn add_outdated_bases(&mut self, objects: &dyn Objects) -> Result<(), ObjectReadError> {
         let first_base = self.first_base();
         let mut below = first_base;
         while let Some(&number) = self.listed_links.range(1..below).next_back() {
@@ -156,8 +156,8 @@ impl Generation {
         &mut self,
         objects: &dyn Objects,
         number: u64,
-        damage: &mut Vec<Damage>,
-    ) -> Result<u64, ReadError> {
+        damage: &mut Vec<DamagedObject>,
+    ) -> Result<u64, ObjectReadError> {
         let Some(link) = unless_damaged(objects.link(self.link_name(number)), damage)? else {
             return Ok(self.listed_links.range(..number).next_back().copied().unwrap_or(0));
         };
@@ -186,7 +186,8 @@ impl Generation {
             self.bases.iter().map(|base| base.file.name).filter(|name| !self.listed_bases.contains(name));
         let links = links.map(|number| Name::Link(self.link_name(number)));
         let missing: Vec<Name> = links.chain(bases.map(|name| self.base_name(name))).collect();
-        self.damage.extend(missing.into_iter().map(|name| Damage { name, fault: Fault::Missing }));
+        self.damage
+            .extend(missing.into_iter().map(|name| DamagedObject { name, fault: ObjectFault::Missing }));
         self.damage.sort();
         self.damage.dedup();
     }

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use crate::catalog::Generation;
-use crate::link::{Base, Contents, Link};
+use crate::link::{Base, Link, LinkContents};
 use crate::names::{LinkName, Name};
-use crate::objects::{Damage, Fault, Objects, ReadError, unless_damaged};
+use crate::objects::{DamagedObject, ObjectFault, ObjectReadError, Objects, unless_damaged};
 
 /// How many links are requested at once.
 const READ_AHEAD_COUNT: usize = 8;
@@ -17,7 +17,7 @@ pub struct Chain<'a> {
     /// The first link that was not returned yet.
     pub next_number: u64,
     previous_hash: Vec<u8>,
-    ahead: VecDeque<Result<Link, ReadError>>,
+    ahead: VecDeque<Result<Link, ObjectReadError>>,
 }
 
 impl<'a> Chain<'a> {
@@ -34,7 +34,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns `None` at the end of the generation, at a gap, and at a damaged link, which is added to `damage`.
-    pub fn next(&mut self, damage: &mut Vec<Damage>) -> Result<Option<Contents>, ReadError> {
+    pub fn next(&mut self, damage: &mut Vec<DamagedObject>) -> Result<Option<LinkContents>, ObjectReadError> {
         if self.ahead.is_empty() {
             let numbers = (self.next_number..=self.generation.last_link()).take(READ_AHEAD_COUNT);
             let names: Vec<LinkName> = numbers.map(|number| self.generation.link_name(number)).collect();
@@ -46,7 +46,7 @@ impl<'a> Chain<'a> {
         if contents.previous_hash != self.previous_hash
             || ends_gap != self.generation.gaps.contains(&name.number)
         {
-            damage.push(Damage { name: Name::Link(name), fault: Fault::Foreign });
+            damage.push(DamagedObject { name: Name::Link(name), fault: ObjectFault::Foreign });
             return Ok(None);
         }
         if ends_gap && name.number != self.base.number {

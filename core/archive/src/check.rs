@@ -2,15 +2,15 @@
 
 use crate::catalog::{Catalog, Generation};
 use crate::fingerprint::{Fingerprint, KeyHashes, Succession};
-use crate::link::{Base, Verdict};
-use crate::objects::{BaseState, Damage, Objects, ReadError, Visit, unless_damaged};
-use crate::replay::{Goal, Keys as _, Replay, ReplayError};
+use crate::link::{Base, CheckResult};
+use crate::objects::{BaseState, DamagedObject, ObjectReadError, Objects, Visit, unless_damaged};
+use crate::replay::{Goal, Keys as _, LinkReplayError, Replay};
 
 /// Why a generation has failed a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Finding {
     #[error(transparent)]
-    Damaged(Damage),
+    Damaged(DamagedObject),
     #[error("the base at revision {revision} differs from the result of the previous base and its deltas")]
     Mismatch { revision: i64 },
 }
@@ -25,16 +25,16 @@ pub enum Continuity {
     /// It has another history, or nothing shows that it has the same.
     Doubtful,
     /// The comparison needs this object.
-    Damaged(Damage),
+    Damaged(DamagedObject),
     /// Another uploader has continued the generation meanwhile, and may have removed what the comparison needs.
     Overtaken,
 }
 
 impl Finding {
-    pub(crate) fn verdict(self) -> Verdict {
+    pub(crate) fn verdict(self) -> CheckResult {
         match self {
-            Finding::Damaged(_) => Verdict::Damaged,
-            Finding::Mismatch { .. } => Verdict::Mismatch,
+            Finding::Damaged(_) => CheckResult::Damaged,
+            Finding::Mismatch { .. } => CheckResult::Mismatch,
         }
     }
 }
@@ -44,7 +44,7 @@ pub fn check_base(
     objects: &dyn Objects,
     mut generation: Generation,
     base: &Base,
-) -> Result<Option<Finding>, ReadError> {
+) -> Result<Option<Finding>, ObjectReadError> {
     let mut keys = KeyHashes::default();
     let mut damage = Vec::new();
     unless_damaged(
@@ -59,8 +59,8 @@ pub fn check_base(
     let (mut damage, is_equal) =
         match Replay::run(objects, &generation, Goal::Revision(revision), &KeyHashes::default()) {
             Ok(replay) => (replay.damage, base.gap_after.is_some() || replay.keys == keys),
-            Err(ReplayError::Unreachable(why)) => (why.damage, false),
-            Err(ReplayError::Read(error)) => return Err(error),
+            Err(LinkReplayError::Unreachable(why)) => (why.damage, false),
+            Err(LinkReplayError::Read(error)) => return Err(error),
         };
     let mismatch = (!is_equal).then_some(Finding::Mismatch { revision });
     Ok(damage.pop().map(Finding::Damaged).or(mismatch))
@@ -70,11 +70,11 @@ pub fn check_base(
 pub fn continuity(
     objects: &dyn Objects,
     generation: &Generation,
-    read_snapshot: impl FnOnce(Visit<'_>) -> Result<BaseState, ReadError>,
-) -> Result<Continuity, ReadError> {
+    read_snapshot: impl FnOnce(Visit<'_>) -> Result<BaseState, ObjectReadError>,
+) -> Result<Continuity, ObjectReadError> {
     let replay = match Replay::run(objects, generation, Goal::Latest, &KeyHashes::default()) {
         Ok(replay) => replay,
-        Err(ReplayError::Unreachable(why)) => {
+        Err(LinkReplayError::Unreachable(why)) => {
             let catalog = Catalog::read(objects)?;
             let has_grown = catalog
                 .generation(generation.number)
@@ -84,7 +84,7 @@ pub fn continuity(
             }
             return Ok(why.damage.last().copied().map_or(Continuity::Doubtful, Continuity::Damaged));
         }
-        Err(ReplayError::Read(error)) => return Err(error),
+        Err(LinkReplayError::Read(error)) => return Err(error),
     };
     let revision = replay.moment.revision;
     let mut has_all_changes = false;

@@ -8,8 +8,8 @@ use std::ops::{Range, RangeInclusive};
 
 use crate::catalog::Generation;
 use crate::chain::Chain;
-use crate::link::{Base, ClockStep, Moment, Summary};
-use crate::objects::{Objects, ReadError};
+use crate::link::{ArchivedMoment, Base, ClockStep, LinkSummary};
+use crate::objects::{ObjectReadError, Objects};
 
 /// A clock that jumps by no more than the interval of the samples has not stepped.
 const TOLERANCE_MS: u64 = 1000;
@@ -24,9 +24,9 @@ const LINKS_AFTER_BASE: u64 = 2;
 #[derive(Debug, Default)]
 pub struct Ambiguous {
     /// The samples at which the clock has shown the time.
-    pub shown: Vec<Moment>,
+    pub shown: Vec<ArchivedMoment>,
     /// The samples on both sides of each jump over it.
-    pub around: Vec<Moment>,
+    pub around: Vec<ArchivedMoment>,
     is_repeated: bool,
     detours: Vec<Detour>,
 }
@@ -45,7 +45,7 @@ impl Detour {
         let between =
             |one: i64, other: i64, margin_ms| one.min(other) - margin_ms..=one.max(other) + margin_ms;
         let right_ms = between(jump.from_ms, correction.to_ms, 0);
-        let wrong_ms = between(jump.to_ms, correction.from_ms, Moment::PRECISION_MS);
+        let wrong_ms = between(jump.to_ms, correction.from_ms, ArchivedMoment::PRECISION_MS);
 
         let is_far_ahead = !jump.is_back() && right_ms.end() < wrong_ms.start();
         is_far_ahead.then_some(Detour { right_ms, wrong_ms, correction })
@@ -143,7 +143,7 @@ fn detours(steps: &[ClockStep]) -> impl Iterator<Item = Detour> {
     corrected_steps(steps).filter_map(|(step, correction)| detour(steps, step, correction))
 }
 
-impl Summary {
+impl LinkSummary {
     /// The step from the clock that has written this link back to another that shows `now_ms`, unless it is known.
     pub(crate) fn new_step_back_to(&self, now_ms: i64) -> Option<ClockStep> {
         let detours: Vec<Detour> = detours(&self.clock_steps).collect();
@@ -186,7 +186,7 @@ impl Generation {
             let behind_ms = step.from_ms - step.to_ms;
             correction.is_none() && step.to_ms <= sample_ms && later_ms < sample_ms + behind_ms
         };
-        later_ms - sample_ms > Moment::PRECISION_MS
+        later_ms - sample_ms > ArchivedMoment::PRECISION_MS
             && (self.is_ambiguous(sample_ms) || corrected_steps(&self.clock_steps).any(may_hide_it))
     }
 
@@ -198,7 +198,7 @@ impl Generation {
             let ahead_ms = step.from_ms - step.to_ms;
             end <= step.from_ms && (start..earlier_ms).contains(&(end - ahead_ms))
         };
-        earlier_ms - start > Moment::PRECISION_MS
+        earlier_ms - start > ArchivedMoment::PRECISION_MS
             && (self.is_ambiguous(end) || corrected_steps(&self.clock_steps).any(may_hide_it))
     }
 
@@ -208,7 +208,7 @@ impl Generation {
 }
 
 impl Ambiguous {
-    pub(crate) fn next_to(samples: &[Moment]) -> Ambiguous {
+    pub(crate) fn next_to(samples: &[ArchivedMoment]) -> Ambiguous {
         Ambiguous { around: samples.to_vec(), ..Ambiguous::default() }
     }
 
@@ -218,7 +218,7 @@ impl Ambiguous {
         objects: &dyn Objects,
         generation: &Generation,
         unix_ms: i64,
-    ) -> Result<Option<Ambiguous>, ReadError> {
+    ) -> Result<Option<Ambiguous>, ObjectReadError> {
         let is_recorded = generation.is_ambiguous(unix_ms);
         let mut found = Ambiguous { detours: generation.detours_over(unix_ms), ..Ambiguous::default() };
 
@@ -244,7 +244,7 @@ impl Ambiguous {
         Ok((is_recorded || found.is_repeated).then_some(found))
     }
 
-    fn search(&mut self, mut chain: Chain<'_>, last_link: u64, unix_ms: i64) -> Result<(), ReadError> {
+    fn search(&mut self, mut chain: Chain<'_>, last_link: u64, unix_ms: i64) -> Result<(), ObjectReadError> {
         let mut previous = None;
         // The replay reports the damage that matters.
         while chain.next_number <= last_link
@@ -260,16 +260,16 @@ impl Ambiguous {
     }
 
     /// Notes whether the clock has passed a time between two moments.
-    fn compare(&mut self, previous: Moment, next: Moment, unix_ms: i64) {
+    fn compare(&mut self, previous: ArchivedMoment, next: ArchivedMoment, unix_ms: i64) {
         let step_back = ClockStep::back(previous.unix_ms, next.unix_ms);
         let goes_back = step_back.is_some_and(|step| step.times().contains(&unix_ms));
         let precedes_step =
-            step_back.is_some() && (0..=Moment::PRECISION_MS).contains(&(unix_ms - previous.unix_ms));
+            step_back.is_some() && (0..=ArchivedMoment::PRECISION_MS).contains(&(unix_ms - previous.unix_ms));
         let passes = (previous.unix_ms..next.unix_ms).contains(&unix_ms);
 
         self.is_repeated |=
             goes_back && !self.detours.iter().any(|detour| detour.has_shown(previous.unix_ms));
-        if passes && next.unix_ms - previous.unix_ms <= Moment::PRECISION_MS {
+        if passes && next.unix_ms - previous.unix_ms <= ArchivedMoment::PRECISION_MS {
             self.shown.push(previous);
         } else if passes || goes_back || precedes_step {
             self.around.extend([previous, next]);

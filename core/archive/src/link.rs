@@ -1,6 +1,6 @@
 //! The format of links.
 //!
-//! Shape: `MAGIC`, the byte `FORMAT`, `Contents` as protobuf, and the SHA-256 of the link's name and of these bytes.
+//! Shape: `MAGIC`, the byte `FORMAT`, `LinkContents` as protobuf, and the SHA-256 of the link's name and of these bytes.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::cursor::Cursor;
 use crate::names::{BaseName, LinkName, Name};
-use crate::objects::{Fault, ReadError};
+use crate::objects::{ObjectFault, ObjectReadError};
 
 const MAGIC: &[u8] = b"HFASTLNK";
 const FORMAT: u8 = 1;
@@ -24,7 +24,7 @@ const HASH_BYTES: usize = 32;
 pub struct Link {
     pub name: LinkName,
     pub hash: Vec<u8>,
-    pub contents: Contents,
+    pub contents: LinkContents,
 }
 
 /// What an uploader needs of a link to write the next one.
@@ -32,29 +32,29 @@ pub struct Link {
 pub struct Head {
     pub name: LinkName,
     pub hash: Vec<u8>,
-    pub summary: Summary,
+    pub summary: LinkSummary,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Contents {
+pub struct LinkContents {
     /// The hash of the link before this one; empty in the first.
     #[prost(bytes = "vec", tag = 1)]
     pub previous_hash: Vec<u8>,
     #[prost(message, required, tag = 2)]
-    pub summary: Summary,
+    pub summary: LinkSummary,
     /// Consecutive changes. A large revision is spread over several links.
     #[prost(message, repeated, tag = 3)]
-    pub changes: Vec<Change>,
+    pub changes: Vec<ArchivedChange>,
     /// Invariant: the revision of each is complete at the end of this link.
     #[prost(message, repeated, tag = 4)]
-    pub samples: Vec<Sample>,
+    pub samples: Vec<RevisionSample>,
     #[prost(message, optional, tag = 5)]
     pub base: Option<Base>,
 }
 
 /// The state of a generation after a link. A base has the number of the link that names it.
 #[derive(Clone, PartialEq, Message)]
-pub struct Summary {
+pub struct LinkSummary {
     #[prost(fixed64, tag = 1)]
     pub cluster_id: u64,
     #[prost(message, required, tag = 2)]
@@ -101,7 +101,7 @@ pub struct ClockStep {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum Verdict {
+pub enum CheckResult {
     Passed = 0,
     /// An object is missing, cut or altered.
     Damaged = 1,
@@ -127,7 +127,7 @@ pub struct Base {
     pub previous_base: u64,
     /// The changes between this moment and the base were compacted before they could be saved.
     #[prost(message, optional, tag = 6)]
-    pub gap_after: Option<Moment>,
+    pub gap_after: Option<ArchivedMoment>,
     /// The base was due, and was not only saved because of a gap.
     #[prost(bool, tag = 7)]
     pub is_scheduled: bool,
@@ -149,7 +149,7 @@ pub struct BaseFile {
 
 /// A revision that the cluster had reached at a time of the uploader's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Moment {
+pub struct ArchivedMoment {
     #[prost(int64, tag = 1)]
     pub unix_ms: i64,
     #[prost(int64, tag = 2)]
@@ -158,9 +158,9 @@ pub struct Moment {
 
 /// The result of a linearizable read. The times at which events arrive would be wrong after an outage.
 #[derive(Clone, PartialEq, Message)]
-pub struct Sample {
+pub struct RevisionSample {
     #[prost(message, required, tag = 1)]
-    pub moment: Moment,
+    pub moment: ArchivedMoment,
     #[prost(message, optional, tag = 2)]
     pub tables: Option<TableChanges>,
 }
@@ -183,7 +183,7 @@ pub struct TableChanges {
 
 /// A `Record` in a link.
 #[derive(Clone, PartialEq, Message)]
-pub struct Change {
+pub struct ArchivedChange {
     #[prost(int64, tag = 1)]
     pub main: i64,
     #[prost(uint32, tag = 2)]
@@ -201,19 +201,19 @@ pub struct Change {
 }
 
 impl Link {
-    pub fn decode(name: LinkName, mut bytes: Bytes) -> Result<Link, ReadError> {
-        let altered = || Fault::Altered.of(Name::Link(name));
+    pub fn decode(name: LinkName, mut bytes: Bytes) -> Result<Link, ObjectReadError> {
+        let altered = || ObjectFault::Altered.of(Name::Link(name));
         let hash = bytes.split_off(bytes.len().checked_sub(HASH_BYTES).ok_or_else(altered)?).to_vec();
         if hash != hash_of(name, &bytes) {
             return Err(altered());
         }
         if bytes.strip_prefix(MAGIC).and_then(<[u8]>::first) != Some(&FORMAT) {
-            return Err(ReadError::Unreadable(format!(
+            return Err(ObjectReadError::Unreadable(format!(
                 "{} was written by a later release",
                 Name::Link(name)
             )));
         }
-        let contents = Contents::decode(bytes.slice(MAGIC.len() + 1..)).map_err(|_| altered())?;
+        let contents = LinkContents::decode(bytes.slice(MAGIC.len() + 1..)).map_err(|_| altered())?;
         if !contents.is_possible(name.number) {
             return Err(altered());
         }
@@ -225,11 +225,11 @@ impl Link {
     }
 }
 
-impl Contents {
+impl LinkContents {
     /// Whether an uploader can have written this as the link `number`. Readers calculate with its numbers.
     fn is_possible(&self, number: u64) -> bool {
-        let Contents { summary, samples, base, .. } = self;
-        let end = Moment { unix_ms: summary.unix_ms, revision: summary.cursor.revision };
+        let LinkContents { summary, samples, base, .. } = self;
+        let end = ArchivedMoment { unix_ms: summary.unix_ms, revision: summary.cursor.revision };
         let moments =
             samples.iter().map(|sample| sample.moment).chain(base.iter().map(Base::moment)).chain([end]);
         let mut numbers = moments.flat_map(|moment| [moment.unix_ms, moment.revision]);
@@ -244,12 +244,16 @@ impl Contents {
 
 impl Head {
     /// A link after this one, which changes nothing yet.
-    pub fn successor(&self) -> Contents {
-        Contents { previous_hash: self.hash.clone(), summary: self.summary.clone(), ..Contents::default() }
+    pub fn successor(&self) -> LinkContents {
+        LinkContents {
+            previous_hash: self.hash.clone(),
+            summary: self.summary.clone(),
+            ..LinkContents::default()
+        }
     }
 
     /// Encodes the link after this one.
-    pub fn append(&self, contents: Contents) -> (Head, Bytes) {
+    pub fn append(&self, contents: LinkContents) -> (Head, Bytes) {
         let name = self.name.next();
         let mut bytes = [MAGIC, &[FORMAT]].concat();
         bytes.reserve(contents.encoded_len() + HASH_BYTES);
@@ -264,34 +268,37 @@ fn hash_of(name: LinkName, bytes: &[u8]) -> Vec<u8> {
     Sha256::new().chain_update(Name::Link(name).to_string()).chain_update(bytes).finalize().to_vec()
 }
 
-impl Summary {
+impl LinkSummary {
     /// The last time and the last revision that can be restored. The revision may be of a slightly later time.
-    pub fn end(&self) -> Moment {
-        Moment { unix_ms: self.unix_ms, revision: self.cursor.complete_revision() }
+    pub fn end(&self) -> ArchivedMoment {
+        ArchivedMoment { unix_ms: self.unix_ms, revision: self.cursor.complete_revision() }
     }
 }
 
 impl Base {
-    pub fn moment(&self) -> Moment {
-        Moment { unix_ms: self.file.unix_ms, revision: self.file.name.revision }
+    pub fn moment(&self) -> ArchivedMoment {
+        ArchivedMoment { unix_ms: self.file.unix_ms, revision: self.file.name.revision }
     }
 }
 
-impl Moment {
+impl ArchivedMoment {
     /// How much older than a requested time the restored state may be. It is usually less than a second.
     pub const PRECISION_MS: i64 = 3000;
 
-    pub(crate) fn not_before(self, first: Moment) -> Moment {
-        Moment { unix_ms: self.unix_ms.max(first.unix_ms), revision: self.revision.max(first.revision) }
+    pub(crate) fn not_before(self, first: ArchivedMoment) -> ArchivedMoment {
+        ArchivedMoment {
+            unix_ms: self.unix_ms.max(first.unix_ms),
+            revision: self.revision.max(first.revision),
+        }
     }
 
-    pub(crate) fn not_after(self, last: Moment) -> Moment {
-        Moment { unix_ms: self.unix_ms.min(last.unix_ms), revision: self.revision.min(last.revision) }
+    pub(crate) fn not_after(self, last: ArchivedMoment) -> ArchivedMoment {
+        ArchivedMoment { unix_ms: self.unix_ms.min(last.unix_ms), revision: self.revision.min(last.revision) }
     }
 
     /// Whether this moment can stand for a time between it and the next one.
-    pub(crate) fn stands_for(self, unix_ms: i64, next: Moment) -> bool {
-        next.revision == self.revision || unix_ms.saturating_sub(self.unix_ms) <= Moment::PRECISION_MS
+    pub(crate) fn stands_for(self, unix_ms: i64, next: ArchivedMoment) -> bool {
+        next.revision == self.revision || unix_ms.saturating_sub(self.unix_ms) <= ArchivedMoment::PRECISION_MS
     }
 
     /// The time in RFC 3339, as `--at` accepts it.
@@ -301,21 +308,29 @@ impl Moment {
     }
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for ArchivedMoment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (revision {})", self.time(), self.revision)
     }
 }
 
-impl Change {
-    pub(crate) fn new(kv: KeyValue, sub: u32) -> Change {
+impl ArchivedChange {
+    pub(crate) fn new(kv: KeyValue, sub: u32) -> ArchivedChange {
         let KeyValue { key, value, create_revision: create, mod_revision: main, version, lease } = kv;
-        Change { main, sub, key: Bytes::copy_from_slice(&key), value, create, version, lease: lease.0 }
+        ArchivedChange {
+            main,
+            sub,
+            key: Bytes::copy_from_slice(&key),
+            value,
+            create,
+            version,
+            lease: lease.0,
+        }
     }
 
     /// Copies the key and the value, which would otherwise keep their whole link in memory.
     pub(crate) fn to_record(&self) -> Record {
-        let Change { main, sub, create, version, .. } = *self;
+        let ArchivedChange { main, sub, create, version, .. } = *self;
         let value = Bytes::copy_from_slice(&self.value);
         Record { main, sub, key: self.key[..].into(), value, create, version, lease: LeaseId(self.lease) }
     }

@@ -10,17 +10,17 @@ use crate::names::{LinkName, Name};
 /// The objects of an archive, in a real store or in a simulated one.
 pub trait Objects {
     /// All names, in any order.
-    fn list(&self) -> Result<Vec<Name>, ReadError>;
+    fn list(&self) -> Result<Vec<Name>, ObjectReadError>;
 
-    fn link(&self, name: LinkName) -> Result<Link, ReadError>;
+    fn link(&self, name: LinkName) -> Result<Link, ObjectReadError>;
 
     /// Reads several links. A distant store reads them at the same time.
-    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ReadError>> {
+    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ObjectReadError>> {
         names.iter().map(|name| self.link(*name)).collect()
     }
 
     /// Compares a base with its hash, and visits its history in order.
-    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError>;
+    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ObjectReadError>;
 }
 
 pub type Visit<'a> = &'a mut dyn FnMut(Record);
@@ -33,7 +33,7 @@ pub struct BaseState {
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum ReadError {
+pub enum ObjectReadError {
     /// The store has failed, so nothing is known about the object. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
@@ -41,18 +41,18 @@ pub enum ReadError {
     #[error("{0}")]
     Unreadable(String),
     #[error(transparent)]
-    Damaged(Damage),
+    Damaged(DamagedObject),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{name} {fault}")]
-pub struct Damage {
+pub struct DamagedObject {
     pub name: Name,
-    pub fault: Fault,
+    pub fault: ObjectFault,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum Fault {
+pub enum ObjectFault {
     #[error("is missing")]
     Missing,
     #[error("is cut or altered")]
@@ -61,19 +61,19 @@ pub enum Fault {
     Foreign,
 }
 
-impl Fault {
-    pub fn of(self, name: Name) -> ReadError {
-        ReadError::Damaged(Damage { name, fault: self })
+impl ObjectFault {
+    pub fn of(self, name: Name) -> ObjectReadError {
+        ObjectReadError::Damaged(DamagedObject { name, fault: self })
     }
 }
 
 /// Returns `None` for a damaged object, which is added to `found`. Other errors remain errors.
 pub(crate) fn unless_damaged<T>(
-    read: Result<T, ReadError>,
-    found: &mut Vec<Damage>,
-) -> Result<Option<T>, ReadError> {
+    read: Result<T, ObjectReadError>,
+    found: &mut Vec<DamagedObject>,
+) -> Result<Option<T>, ObjectReadError> {
     match read {
-        Err(ReadError::Damaged(damage)) => {
+        Err(ObjectReadError::Damaged(damage)) => {
             found.push(damage);
             Ok(None)
         }

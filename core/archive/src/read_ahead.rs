@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::link::{BaseFile, Link};
 use crate::names::{LinkName, Name};
-use crate::objects::{BaseState, Objects, ReadError, Visit};
+use crate::objects::{BaseState, ObjectReadError, Objects, Visit};
 
 /// How many walks there are. Each begins with a delta that the catalog does not need.
 const WALKS_MAX: usize = 12;
@@ -26,7 +26,7 @@ pub(crate) struct ReadAhead<'a> {
 
 impl<'a> ReadAhead<'a> {
     /// Errors: there is no list. A link that cannot be read is left to the catalog, which reports it.
-    pub fn new(objects: &'a dyn Objects) -> Result<ReadAhead<'a>, ReadError> {
+    pub fn new(objects: &'a dyn Objects) -> Result<ReadAhead<'a>, ObjectReadError> {
         let names = objects.list()?;
         let listed = BTreeSet::from_iter(names.iter().filter_map(|name| match name {
             Name::Link(link) => Some(*link),
@@ -60,15 +60,15 @@ fn earlier_base(link: &Link) -> LinkName {
 }
 
 impl Objects for ReadAhead<'_> {
-    fn list(&self) -> Result<Vec<Name>, ReadError> {
+    fn list(&self) -> Result<Vec<Name>, ObjectReadError> {
         self.names.take().map_or_else(|| self.objects.list(), Ok)
     }
 
-    fn link(&self, name: LinkName) -> Result<Link, ReadError> {
+    fn link(&self, name: LinkName) -> Result<Link, ObjectReadError> {
         self.links.get(&name).cloned().map_or_else(|| self.objects.link(name), Ok)
     }
 
-    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
+    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ObjectReadError> {
         self.objects.base(generation, file, visit)
     }
 }

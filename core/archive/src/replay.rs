@@ -8,8 +8,8 @@ use holdfast_core::mvcc::Record;
 use crate::catalog::Generation;
 use crate::chain::Chain;
 use crate::clock::Detour;
-use crate::link::{Base, Change, Contents, Moment, Sample, TableChanges};
-use crate::objects::{BaseState, Damage, Objects, ReadError, unless_damaged};
+use crate::link::{ArchivedChange, ArchivedMoment, Base, LinkContents, RevisionSample, TableChanges};
+use crate::objects::{BaseState, DamagedObject, ObjectReadError, Objects, unless_damaged};
 use crate::tables::Tables;
 
 /// The moment that a user asks for.
@@ -30,7 +30,7 @@ pub(crate) struct Replay<K> {
     pub keys: K,
     pub base: BaseState,
     /// The revision of `keys`, and the time of the last sample up to it.
-    pub moment: Moment,
+    pub moment: ArchivedMoment,
     /// What the clock showed at `moment`. It is less than the time of the base if the clock has gone back since.
     pub shown_ms: i64,
     /// The tables of the last sample up to the goal. `None`: there is none after the base.
@@ -38,18 +38,18 @@ pub(crate) struct Replay<K> {
     /// The changes of the tables in the first sample after the goal.
     pub later_tables: Option<TableChanges>,
     /// Damaged objects that the replay has met.
-    pub damage: Vec<Damage>,
+    pub damage: Vec<DamagedObject>,
     /// Why newer bases could not be read, although they may be intact.
-    pub unread_bases: Vec<ReadError>,
+    pub unread_bases: Vec<ObjectReadError>,
     goal: Goal,
     /// Those whose samples come before the goal, although they show a later time.
     detours: Vec<Detour>,
     /// The moment of the base.
-    start: Moment,
+    start: ArchivedMoment,
     /// The first sample after the goal.
-    pub next: Option<Moment>,
+    pub next: Option<ArchivedMoment>,
     /// The changes of which it is not known yet whether they are complete, and before the goal.
-    pending: VecDeque<Change>,
+    pending: VecDeque<ArchivedChange>,
     /// The tables were read before the base was made, or at an unknown time.
     has_older_tables: bool,
     /// The last sample up to the goal was taken for one of a detour. After a base, it may be of the right clock.
@@ -57,9 +57,9 @@ pub(crate) struct Replay<K> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ReplayError {
+pub enum LinkReplayError {
     #[error(transparent)]
-    Read(#[from] ReadError),
+    Read(#[from] ObjectReadError),
     #[error("{0}")]
     Unreachable(Unreachable),
 }
@@ -67,13 +67,13 @@ pub enum ReplayError {
 /// Why a goal cannot be reached, with the nearest moments that can.
 #[derive(Debug)]
 pub struct Unreachable {
-    pub damage: Vec<Damage>,
-    pub before: Option<Moment>,
-    pub after: Option<Moment>,
+    pub damage: Vec<DamagedObject>,
+    pub before: Option<ArchivedMoment>,
+    pub after: Option<ArchivedMoment>,
 }
 
 impl Goal {
-    fn includes(self, moment: Moment) -> bool {
+    fn includes(self, moment: ArchivedMoment) -> bool {
         match self {
             Goal::Latest => true,
             Goal::Revision(revision) => moment.revision <= revision,
@@ -89,14 +89,14 @@ impl<K: Keys> Replay<K> {
         generation: &Generation,
         goal: Goal,
         empty: &K,
-    ) -> Result<Self, ReplayError> {
+    ) -> Result<Self, LinkReplayError> {
         let mut damage = Vec::new();
         let mut unread_bases = Vec::new();
         let next_base = generation.bases.iter().map(Base::moment).find(|moment| !goal.includes(*moment));
         for base in generation.bases.iter().rev().filter(|base| goal.includes(base.moment())) {
             let mut keys = empty.clone();
             let read = objects.base(generation.number, &base.file, &mut |record| keys.apply(record));
-            if let Err(error @ ReadError::Unreadable(_)) = read {
+            if let Err(error @ ObjectReadError::Unreadable(_)) = read {
                 unread_bases.push(error);
                 continue;
             }
@@ -132,10 +132,14 @@ impl<K: Keys> Replay<K> {
         if damage.is_empty() {
             damage.clone_from(&generation.damage);
         }
-        Err(ReplayError::Unreachable(Unreachable { damage, before: None, after: next_base }))
+        Err(LinkReplayError::Unreachable(Unreachable { damage, before: None, after: next_base }))
     }
 
-    fn follow(mut self, mut chain: Chain<'_>, next_base: Option<Moment>) -> Result<Self, ReplayError> {
+    fn follow(
+        mut self,
+        mut chain: Chain<'_>,
+        next_base: Option<ArchivedMoment>,
+    ) -> Result<Self, LinkReplayError> {
         while self.later_tables.is_none()
             && let Some(link) = chain.next(&mut self.damage)?
         {
@@ -155,7 +159,7 @@ impl<K: Keys> Replay<K> {
                 before: Some(self.moment),
                 after: self.next.or(next_base),
             };
-            return Err(ReplayError::Unreachable(why));
+            return Err(LinkReplayError::Unreachable(why));
         }
         self.tables.take_if(|_| self.has_older_tables);
         Ok(self)
@@ -174,14 +178,14 @@ impl<K: Keys> Replay<K> {
     }
 
     /// The right clock may later show the same times. But its first sample comes before those, as does a base.
-    fn is_of_detour(&self, sample: Moment) -> bool {
+    fn is_of_detour(&self, sample: ArchivedMoment) -> bool {
         let precedes_base = self.moment == self.start && sample.revision <= self.start.revision;
         self.detours.iter().any(|detour| {
             detour.has_shown(sample.unix_ms) && (precedes_base || !detour.is_before(self.moment.unix_ms))
         })
     }
 
-    fn apply_link(&mut self, link: Contents) {
+    fn apply_link(&mut self, link: LinkContents) {
         if self.next.is_none() && self.goal != Goal::Revision(self.moment.revision) {
             self.pending.extend(link.changes.into_iter().filter(|change| change.main > self.start.revision));
         }
@@ -194,7 +198,7 @@ impl<K: Keys> Replay<K> {
         link.samples.into_iter().for_each(|sample| self.apply_sample(sample));
     }
 
-    fn apply_sample(&mut self, sample: Sample) {
+    fn apply_sample(&mut self, sample: RevisionSample) {
         let moment = sample.moment.not_before(self.start);
         let is_of_detour = self.is_of_detour(sample.moment);
         if self.next.is_some() || !(self.goal.includes(moment) || is_of_detour) {

@@ -10,9 +10,9 @@ use holdfast_core::mvcc::Record;
 
 use crate::catalog::{Catalog, Generation};
 use crate::clock::Ambiguous;
-use crate::link::Moment;
-use crate::objects::{BaseState, Damage, Objects, ReadError};
-use crate::replay::{Goal, Keys, Replay, ReplayError, Unreachable};
+use crate::link::ArchivedMoment;
+use crate::objects::{BaseState, DamagedObject, ObjectReadError, Objects};
+use crate::replay::{Goal, Keys, LinkReplayError, Replay, Unreachable};
 
 /// The TTL of a lease that no sample has seen. Without a lease, a restored lock would be held for ever.
 pub const UNKNOWN_TTL_S: i64 = 60;
@@ -20,7 +20,7 @@ pub const UNKNOWN_TTL_S: i64 = 60;
 /// A state without earlier revisions, since those of an hour may not fit in memory.
 #[derive(Debug)]
 pub struct Restored {
-    pub moment: Moment,
+    pub moment: ArchivedMoment,
     /// Its users and roles are those of the base.
     pub backup: Backup,
     pub version: ClusterVersion,
@@ -35,22 +35,22 @@ pub struct Restored {
     /// The last put of each key, in the order of revisions.
     pub records: Vec<Record>,
     /// Damaged objects without which the moment could be restored.
-    pub damage: Vec<Damage>,
+    pub damage: Vec<DamagedObject>,
     /// Why newer bases could not be read. The moment could be restored without them.
-    pub unread_bases: Vec<ReadError>,
+    pub unread_bases: Vec<ObjectReadError>,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
+pub enum ArchiveRestoreError {
     #[error(transparent)]
-    Replay(#[from] ReplayError),
+    Replay(#[from] LinkReplayError),
     #[error("{0}")]
     Ambiguous(Ambiguous),
 }
 
-impl From<ReadError> for RestoreError {
-    fn from(error: ReadError) -> RestoreError {
-        RestoreError::Replay(error.into())
+impl From<ObjectReadError> for ArchiveRestoreError {
+    fn from(error: ObjectReadError) -> ArchiveRestoreError {
+        ArchiveRestoreError::Replay(error.into())
     }
 }
 
@@ -77,7 +77,7 @@ impl Restored {
         generation: &Generation,
         goal: Goal,
         range: &KeyRange,
-    ) -> Result<Restored, RestoreError> {
+    ) -> Result<Restored, ArchiveRestoreError> {
         let Replay {
             keys,
             base: BaseState { backup, version },
@@ -139,11 +139,11 @@ fn replay_unless_ambiguous<'a>(
     generation: &Generation,
     goal: Goal,
     range: &'a KeyRange,
-) -> Result<Replay<LiveKeys<'a>>, RestoreError> {
+) -> Result<Replay<LiveKeys<'a>>, ArchiveRestoreError> {
     if let Goal::Time(unix_ms) = goal
         && let Some(ambiguous) = Ambiguous::find(objects, generation, unix_ms)?
     {
-        return Err(RestoreError::Ambiguous(ambiguous));
+        return Err(ArchiveRestoreError::Ambiguous(ambiguous));
     }
 
     let may_be_after_goal = |shown_ms: i64| match goal {
@@ -154,10 +154,12 @@ fn replay_unless_ambiguous<'a>(
     let empty = LiveKeys { range, records: HashMap::new() };
     let replay = match Replay::run(objects, generation, goal, &empty) {
         // After a base or a sample of a clock that was behind, the goal may only seem to be in a gap.
-        Err(ReplayError::Unreachable(Unreachable { damage, before: Some(before), after: Some(after) }))
-            if damage.is_empty() && may_be_after_goal(before.unix_ms) =>
-        {
-            return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[before, after])));
+        Err(LinkReplayError::Unreachable(Unreachable {
+            damage,
+            before: Some(before),
+            after: Some(after),
+        })) if damage.is_empty() && may_be_after_goal(before.unix_ms) => {
+            return Err(ArchiveRestoreError::Ambiguous(Ambiguous::next_to(&[before, after])));
         }
         result => result?,
     };
@@ -168,7 +170,7 @@ fn replay_unless_ambiguous<'a>(
         _ => false,
     };
     if replay.ends_in_detour() || may_be_after_goal(replay.shown_ms) || may_end_early {
-        return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[replay.moment])));
+        return Err(ArchiveRestoreError::Ambiguous(Ambiguous::next_to(&[replay.moment])));
     }
     Ok(replay)
 }

@@ -4,34 +4,34 @@ use std::ops::Range;
 
 use crate::catalog::Generation;
 use crate::chain::Chain;
-use crate::link::{Base, Moment};
+use crate::link::{ArchivedMoment, Base};
 use crate::names::Name;
-use crate::objects::{Damage, Objects, ReadError, unless_damaged};
+use crate::objects::{DamagedObject, ObjectReadError, Objects, unless_damaged};
 
 #[derive(Clone, Debug)]
 pub struct Spans {
     /// Oldest first. Between two spans there is a gap, or damage.
-    pub spans: Vec<Span>,
-    pub damage: Vec<Damage>,
+    pub spans: Vec<RestorableSpan>,
+    pub damage: Vec<DamagedObject>,
 }
 
 /// Every revision of a span can be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Span {
-    pub first: Moment,
-    pub last: Moment,
+pub struct RestorableSpan {
+    pub first: ArchivedMoment,
+    pub last: ArchivedMoment,
     /// The revisions between each of these pairs have no known times, because no uploader saw them happen.
-    pub untimed: Vec<(Moment, Moment)>,
+    pub untimed: Vec<(ArchivedMoment, ArchivedMoment)>,
 }
 
-impl Span {
-    fn of(base: &Base) -> Span {
-        Span { first: base.moment(), last: base.moment(), untimed: Vec::new() }
+impl RestorableSpan {
+    fn of(base: &Base) -> RestorableSpan {
+        RestorableSpan { first: base.moment(), last: base.moment(), untimed: Vec::new() }
     }
 
     /// A restore begins with the newest base, so a span offers nothing after the beginning of the next. They overlap if
     /// a stray link has taken the place of a lost one, or if the clocks of two uploaders differ by less than a step.
-    fn end_at_next(&mut self, next: Moment, generation: &Generation, damage: &[Damage]) {
+    fn end_at_next(&mut self, next: ArchivedMoment, generation: &Generation, damage: &[DamagedObject]) {
         // The times before a step are refused as ambiguous, but they help the user to choose a revision.
         let precedes_step = damage.is_empty() && generation.is_ambiguous(self.last.unix_ms);
         if !precedes_step {
@@ -46,7 +46,7 @@ impl Span {
         objects: &dyn Objects,
         generation: &Generation,
         links: Range<u64>,
-    ) -> Result<(), ReadError> {
+    ) -> Result<(), ObjectReadError> {
         let detours = generation.detours().filter(|detour| detour.has_shown(self.last.unix_ms));
         let Some(detour) = detours.last() else { return Ok(()) };
 
@@ -68,8 +68,8 @@ impl Span {
 
 impl Spans {
     /// Reads every object that a restore could need.
-    pub fn read(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
-        let mut spans: Vec<Span> = Vec::new();
+    pub fn read(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ObjectReadError> {
+        let mut spans: Vec<RestorableSpan> = Vec::new();
         let mut damage = generation.damage.clone();
         let mut next_number = 0;
         for base in &generation.bases {
@@ -77,7 +77,7 @@ impl Spans {
             if unless_damaged(read, &mut damage)?.is_none() || base.number < next_number {
                 continue;
             }
-            let mut span = Span::of(base);
+            let mut span = RestorableSpan::of(base);
             if let Some(previous) = spans.last_mut() {
                 previous.end_at_next(span.first, generation, &damage);
             }
@@ -103,8 +103,8 @@ impl Spans {
 
     /// The spans as they are if all listed objects are intact. It does not find the revisions without times.
     /// Cost: reads one link for each span.
-    pub fn assume(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
-        let mut spans: Vec<Span> = Vec::new();
+    pub fn assume(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ObjectReadError> {
+        let mut spans: Vec<RestorableSpan> = Vec::new();
         let mut damage = generation.damage.clone();
         let mut next_number = 0;
 
@@ -118,7 +118,7 @@ impl Spans {
                     && !damage.iter().any(|damage| damage.name == Name::Link(generation.link_name(*number)))
             };
 
-            let mut span = Span::of(base);
+            let mut span = RestorableSpan::of(base);
             if let Some(previous) = spans.last_mut() {
                 previous.end_at_next(span.first, generation, &damage);
             }

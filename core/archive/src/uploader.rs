@@ -1,7 +1,7 @@
 //! The uploader, as a step function.
 //!
-//! Each connection to a member begins with an `Opening`, which finds out whether the cluster continues the newest
-//! generation. A `Writer` then appends links until the connection ends. If another uploader has written a link first,
+//! Each connection to a member begins with an `ArchiveOpening`, which finds out whether the cluster continues the newest
+//! generation. A `LinkWriter` then appends links until the connection ends. If another uploader has written a link first,
 //! this one stands by until the other falls silent. It has no state of its own that would have to outlast a crash.
 
 mod bases;
@@ -13,10 +13,12 @@ mod sampler;
 mod upkeep;
 mod writer;
 
-pub use self::boundary::{Download, Effect, Input, Note, Now, Reading, Settings, Task};
+pub use self::boundary::{
+    BaseDownload, ClusterReading, Now, Task, UploadEffect, UploadInput, UploadNote, UploadSettings,
+};
 use self::context::Context;
-use self::opening::Opening;
-use self::writer::Writer;
+use self::opening::ArchiveOpening;
+use self::writer::LinkWriter;
 use crate::link::Head;
 use crate::names::LinkName;
 
@@ -33,8 +35,8 @@ pub struct Uploader {
 
 enum Phase {
     Pause { until_ms: u64 },
-    Opening(Box<Opening>),
-    Writing(Box<Writer>),
+    Opening(Box<ArchiveOpening>),
+    Writing(Box<LinkWriter>),
     Standby(Standby),
 }
 
@@ -48,16 +50,16 @@ struct Standby {
 }
 
 impl Uploader {
-    pub fn new(settings: Settings) -> Uploader {
+    pub fn new(settings: UploadSettings) -> Uploader {
         Uploader { phase: Phase::Pause { until_ms: 0 }, context: Context::new(settings) }
     }
 
     /// Handles an input. The effects must be started in their order, and may run at the same time.
-    pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
+    pub fn step(&mut self, now: Now, input: UploadInput) -> Vec<UploadEffect> {
         let context = &mut self.context;
         let input = context.begin_step(now, input);
         let next = match &mut self.phase {
-            Phase::Pause { until_ms } => (now.steady_ms >= *until_ms).then(|| Opening::begin(context)),
+            Phase::Pause { until_ms } => (now.steady_ms >= *until_ms).then(|| ArchiveOpening::begin(context)),
             Phase::Opening(opening) => opening.step(context, input),
             Phase::Writing(writer) => writer.step(context, input),
             Phase::Standby(standby) => standby.step(context, input),
@@ -73,7 +75,7 @@ impl Uploader {
         !matches!(&self.phase, Phase::Writing(writer) if writer.is_full(&self.context))
     }
 
-    /// Whether nothing from before `Input::Stop` is left to save.
+    /// Whether nothing from before `UploadInput::Stop` is left to save.
     pub fn has_stopped(&self) -> bool {
         self.context.stop_unix_ms.is_some_and(|stop_unix_ms| match &self.phase {
             Phase::Writing(writer) => {
@@ -92,7 +94,7 @@ impl Phase {
 
     fn standby(context: &mut Context, head: Box<Head>) -> Phase {
         context.reset();
-        context.note(Note::StandingBy);
+        context.note(UploadNote::StandingBy);
         Standby::after(context, head)
     }
 }
@@ -100,21 +102,21 @@ impl Phase {
 impl Standby {
     fn after(context: &mut Context, head: Box<Head>) -> Phase {
         let next = head.name.next();
-        context.note(Note::Head(head));
+        context.note(UploadNote::Head(head));
         context.start(Task::Read(next));
         Phase::Standby(Standby { next, found_ms: context.now.steady_ms, read_at_ms: None })
     }
 
-    fn step(&mut self, context: &mut Context, input: Input) -> Option<Phase> {
+    fn step(&mut self, context: &mut Context, input: UploadInput) -> Option<Phase> {
         let now_ms = context.now.steady_ms;
         let interval_ms = context.settings.delta_interval_ms;
         match input {
-            Input::Read(Ok(head)) => return Some(Standby::after(context, head)),
-            Input::Read(Err(_)) if now_ms - self.found_ms > 2 * interval_ms + TAKEOVER_MARGIN_MS => {
+            UploadInput::Read(Ok(head)) => return Some(Standby::after(context, head)),
+            UploadInput::Read(Err(_)) if now_ms - self.found_ms > 2 * interval_ms + TAKEOVER_MARGIN_MS => {
                 // The other uploader may have written the link, and removed it together with an old base.
                 context.start(Task::ReadCatalog);
             }
-            Input::Listed(catalog) => {
+            UploadInput::Listed(catalog) => {
                 let head = catalog.generation(self.next.generation).and_then(|it| it.head.clone());
                 return Some(match head {
                     Some(head) if head.name.number >= self.next.number => {
@@ -123,7 +125,7 @@ impl Standby {
                     _ => Phase::pause(context),
                 });
             }
-            Input::Read(Err(_)) => self.read_at_ms = Some(now_ms + interval_ms / 2),
+            UploadInput::Read(Err(_)) => self.read_at_ms = Some(now_ms + interval_ms / 2),
             _ => {}
         }
         if self.read_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {

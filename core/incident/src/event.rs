@@ -15,16 +15,16 @@ pub type Id = u64;
 /// Something that a member has noticed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Entry {
+pub struct TimelineEntry {
     /// Milliseconds since 1970. A member records the time of its own clock, which an `Incident` corrects.
     pub at_ms: i64,
     #[serde(flatten)]
-    pub event: Event,
+    pub event: TimelineEvent,
 }
 
-impl Entry {
-    pub fn new(at_ms: i64, event: Event) -> Entry {
-        Entry { at_ms, event }
+impl TimelineEntry {
+    pub fn new(at_ms: i64, event: TimelineEvent) -> TimelineEntry {
+        TimelineEntry { at_ms, event }
     }
 
     /// The entry as JSON, without a line break.
@@ -33,31 +33,30 @@ impl Entry {
     }
 
     /// `None`: the line is damaged, or of a later release.
-    pub fn from_line(line: &str) -> Option<Entry> {
-        serde_json::from_str(line).ok().filter(Entry::is_plausible)
+    pub fn from_line(line: &str) -> Option<TimelineEntry> {
+        serde_json::from_str(line).ok().filter(TimelineEntry::is_plausible)
     }
 
     /// Refuses times with which calculations could overflow.
     pub(crate) fn is_plausible(&self) -> bool {
         let is_time = |ms: &i64| (-TIME_MS_MAX..TIME_MS_MAX).contains(ms);
         let has_times = match &self.event {
-            Event::Started(run) => {
+            TimelineEvent::Started(run) => {
                 [run.heartbeat_ms, run.election_ms].iter().all(|ms| (1..TIME_MS_MAX >> 8).contains(ms))
             }
-            Event::Silent { ms, .. }
-            | Event::Heard { ms, .. }
-            | Event::DiskStalled { ms }
-            | Event::DiskRecovered { ms }
-            | Event::Paused { ms }
-            | Event::Busy { ms }
-            | Event::ClockStepped { ms } => is_time(ms),
-            Event::SlowLink { ms, round_trip_ms, .. } | Event::SlowLinkEnded { ms, round_trip_ms, .. } => {
-                is_time(ms) && is_time(round_trip_ms)
-            }
-            Event::Renewals(seen) => {
+            TimelineEvent::Silent { ms, .. }
+            | TimelineEvent::Heard { ms, .. }
+            | TimelineEvent::DiskStalled { ms }
+            | TimelineEvent::DiskRecovered { ms }
+            | TimelineEvent::Paused { ms }
+            | TimelineEvent::Busy { ms }
+            | TimelineEvent::ClockStepped { ms } => is_time(ms),
+            TimelineEvent::SlowLink { ms, round_trip_ms, .. }
+            | TimelineEvent::SlowLinkEnded { ms, round_trip_ms, .. } => is_time(ms) && is_time(round_trip_ms),
+            TimelineEvent::Renewals(seen) => {
                 [seen.confirmed_ago_ms, seen.tried_ago_ms, seen.interval_ms].iter().flatten().all(is_time)
             }
-            Event::LeaseEnded(end) => {
+            TimelineEvent::LeaseEnded(end) => {
                 (0..TIME_MS_MAX / 1000).contains(&end.ttl_s)
                     && end.forwarded.iter().all(|(_, ago_ms)| is_time(ago_ms))
             }
@@ -74,7 +73,7 @@ pub(crate) const TIME_MS_MAX: i64 = 1 << 45;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Event {
+pub enum TimelineEvent {
     Started(Box<Run>),
     /// The last entry of a run, unless the process is killed. `failure`: `None` for a shutdown.
     Stopped {
@@ -198,13 +197,12 @@ pub enum Event {
     LeaseEnded(LeaseEnd),
 }
 
-impl Event {
+impl TimelineEvent {
     /// The lease that the event is about. Clients can cause any number of such events, so they have their own limit.
     pub fn lease(&self) -> Option<i64> {
         match self {
-            Event::Renewals(Renewals { lease, .. }) | Event::LeaseEnded(LeaseEnd { lease, .. }) => {
-                Some(*lease)
-            }
+            TimelineEvent::Renewals(Renewals { lease, .. })
+            | TimelineEvent::LeaseEnded(LeaseEnd { lease, .. }) => Some(*lease),
             _ => None,
         }
     }
@@ -213,16 +211,20 @@ impl Event {
     /// each name is kept, because later entries cannot be understood without it.
     pub fn state(&self) -> Option<String> {
         match self {
-            Event::Started(_) => Some("run".to_owned()),
-            Event::Stopped { .. } => Some("end of run".to_owned()),
-            Event::Members { .. } => Some("members".to_owned()),
-            Event::Leader { .. } => Some("leader".to_owned()),
-            Event::Silent { member, .. } | Event::Heard { member, .. } => Some(format!("hears {member:x}")),
-            Event::SlowLink { member, .. } | Event::SlowLinkEnded { member, .. } => {
+            TimelineEvent::Started(_) => Some("run".to_owned()),
+            TimelineEvent::Stopped { .. } => Some("end of run".to_owned()),
+            TimelineEvent::Members { .. } => Some("members".to_owned()),
+            TimelineEvent::Leader { .. } => Some("leader".to_owned()),
+            TimelineEvent::Silent { member, .. } | TimelineEvent::Heard { member, .. } => {
+                Some(format!("hears {member:x}"))
+            }
+            TimelineEvent::SlowLink { member, .. } | TimelineEvent::SlowLinkEnded { member, .. } => {
                 Some(format!("link {member:x}"))
             }
-            Event::DiskStalled { .. } | Event::DiskRecovered { .. } => Some("disk".to_owned()),
-            Event::Dropped { of_leases } => Some(format!("dropped {of_leases}")),
+            TimelineEvent::DiskStalled { .. } | TimelineEvent::DiskRecovered { .. } => {
+                Some("disk".to_owned())
+            }
+            TimelineEvent::Dropped { of_leases } => Some(format!("dropped {of_leases}")),
             _ => None,
         }
     }
@@ -252,7 +254,7 @@ pub struct Run {
     pub founds_cluster: Option<bool>,
 }
 
-/// Whether the reason of `Event::Disconnected` names a certificate.
+/// Whether the reason of `TimelineEvent::Disconnected` names a certificate.
 pub(crate) fn is_about_certificate(why: &str) -> bool {
     why.to_ascii_lowercase().contains("certificate")
 }

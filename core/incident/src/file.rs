@@ -7,7 +7,7 @@ use encoding_rs::UTF_8;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::event::{Entry, TIME_MS_MAX};
+use crate::event::{TIME_MS_MAX, TimelineEntry};
 use crate::incident::{Incident, Missing, Timeline};
 
 const FORMAT: u32 = 1;
@@ -24,14 +24,14 @@ enum Line {
     Timeline(Timeline),
     Missing(Missing),
     /// The entries name their member, so that a damaged line cannot attribute them to another one.
-    Entry(u64, Entry),
+    Entry(u64, TimelineEntry),
     End,
 }
 
 /// Why a file cannot be read at all.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum FileError {
+pub enum IncidentFileError {
     #[error("it is not the file of an incident; `holdfastctl incident save` writes one")]
     NoHeader,
     #[error("it has the format {0} of a later release; read it with that release")]
@@ -41,13 +41,13 @@ pub enum FileError {
 /// What is wrong with a file that could be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Damage {
+pub struct IncidentDamage {
     /// The numbers of the lines that were skipped, from 1.
     pub skipped_lines: Vec<usize>,
     pub is_cut: bool,
 }
 
-impl Damage {
+impl IncidentDamage {
     /// A sentence for each kind of damage.
     pub fn warnings(&self) -> Vec<String> {
         let skipped = self.skipped_lines.first().map(|first| match self.skipped_lines.len() {
@@ -82,19 +82,19 @@ pub fn write(incident: &Incident) -> String {
 
 /// Reads a file as far as it is whole. The member at which it is cut counts as missing, since its timeline would
 /// suggest that nothing has happened to it afterwards.
-pub fn read(bytes: &[u8]) -> Result<(Incident, Damage), FileError> {
+pub fn read(bytes: &[u8]) -> Result<(Incident, IncidentDamage), IncidentFileError> {
     let (text, _, has_errors) = UTF_8.decode(bytes);
     let is_damaged = |line: &str| has_errors && line.contains(char::REPLACEMENT_CHARACTER);
     let mut lines =
         text.lines().map(|line| if is_damaged(line) { None } else { serde_json::from_str(line).ok() });
 
     let Some(Some(Line::HoldfastIncident { format, since_ms, until_ms, is_redacted })) = lines.next() else {
-        return Err(FileError::NoHeader);
+        return Err(IncidentFileError::NoHeader);
     };
     if format > FORMAT {
-        return Err(FileError::LaterFormat(format));
+        return Err(IncidentFileError::LaterFormat(format));
     }
-    let mut damage = Damage { skipped_lines: Vec::new(), is_cut: true };
+    let mut damage = IncidentDamage { skipped_lines: Vec::new(), is_cut: true };
     let mut timelines: Vec<Timeline> = Vec::new();
     let mut missing = Vec::new();
     for (line, number) in lines.zip(2..) {

@@ -1,6 +1,6 @@
 //! What members record about themselves, and what these records say about an incident.
 //!
-//! An [`Observer`] watches the turns of a node, and writes the [`Entry`]s of its timeline. An [`Incident`] contains the
+//! An [`Observer`] watches the turns of a node, and writes the [`TimelineEntry`]s of its timeline. An [`Incident`] contains the
 //! timelines of all members. [`why`] finds the cause of a lost leader or an expired lease in them, [`page`] shows it,
 //! and [`scenario`] describes it for the simulator. A [`recording`] contains every input of a node instead.
 //!
@@ -23,7 +23,7 @@ mod trouble;
 pub mod why;
 pub mod words;
 
-pub use event::{Entry, Event};
+pub use event::{TimelineEntry, TimelineEvent};
 pub use incident::{Incident, Missing, Timeline};
 pub use observer::Observer;
-pub use trouble::Cause;
+pub use trouble::TroubleCause;

@@ -18,9 +18,11 @@ use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::{Node, Request, Response};
 use raft::eraftpb::{Message, MessageType};
 
-use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, Peer, Run, is_about_certificate};
-use leases::Holders;
-use round_trips::RoundTrips;
+use crate::event::{
+    CampaignReason, HandOverReason, Id, Peer, Run, TimelineEntry, TimelineEvent, is_about_certificate,
+};
+use leases::ObservedHolders;
+use round_trips::ObservedRoundTrips;
 
 /// A smaller change of the wall clock is drift, or the time between the readings of two clocks.
 const CLOCK_STEP_MS_MIN: i64 = 500;
@@ -48,9 +50,9 @@ pub struct Observer {
     /// The write of the log that is in progress.
     append: Option<Wait>,
     election: Election,
-    holders: Holders,
+    holders: ObservedHolders,
     /// Events with their times, until the program takes them.
-    events: Vec<(i64, Event)>,
+    events: Vec<(i64, TimelineEvent)>,
     /// Whether the events should be stored now. Routine events of leases wait for the next tick.
     is_due: bool,
 }
@@ -87,7 +89,7 @@ impl Wait {
 struct Link {
     next_message: Wait,
     connection: Connection,
-    round_trips: RoundTrips,
+    round_trips: ObservedRoundTrips,
 }
 
 /// What is known about the latest election, so that each step of it is recorded once.
@@ -131,8 +133,8 @@ impl Observer {
             links: BTreeMap::new(),
             append: None,
             election: Election::default(),
-            holders: Holders::default(),
-            events: vec![(ms(now), Event::Started(Box::new(run)))],
+            holders: ObservedHolders::default(),
+            events: vec![(ms(now), TimelineEvent::Started(Box::new(run)))],
             is_due: true,
         }
     }
@@ -156,14 +158,15 @@ impl Observer {
         for (member, Link { next_message, round_trips, .. }) in &mut self.links {
             self.events.extend(round_trips.on_tick(*member, self.now_ms).map(|event| (self.now_ms, event)));
             if next_message.becomes_long(silent_ticks) {
-                let event = Event::Silent { member: *member, ms: self.now_ms - next_message.since_ms };
+                let event =
+                    TimelineEvent::Silent { member: *member, ms: self.now_ms - next_message.since_ms };
                 self.events.push((self.now_ms, event));
             }
         }
         if let Some(append) = &mut self.append
             && append.becomes_long(Observer::stalled_ticks(self.election_ticks))
         {
-            self.events.push((self.now_ms, Event::DiskStalled { ms: self.now_ms - append.since_ms }));
+            self.events.push((self.now_ms, TimelineEvent::DiskStalled { ms: self.now_ms - append.since_ms }));
         }
         self.is_due = true;
     }
@@ -176,13 +179,17 @@ impl Observer {
         // Events that have not been taken yet get their times from the new reading, so the step precedes them.
         if step_ms.abs() >= CLOCK_STEP_MS_MIN {
             let at_ms = self.events.first().map_or(self.now_ms, |(at_ms, _)| *at_ms);
-            self.events.insert(0, (at_ms, Event::ClockStepped { ms: step_ms }));
+            self.events.insert(0, (at_ms, TimelineEvent::ClockStepped { ms: step_ms }));
         }
         self.last_tick = tick;
         let late_ms = gap_ms - self.heartbeat_ms;
         if late_ms >= self.heartbeat_ms * self.election_ticks / 2 {
             let is_busy = tick.busy_ms - last.busy_ms >= gap_ms / 2;
-            self.record(if is_busy { Event::Busy { ms: late_ms } } else { Event::Paused { ms: late_ms } });
+            self.record(if is_busy {
+                TimelineEvent::Busy { ms: late_ms }
+            } else {
+                TimelineEvent::Paused { ms: late_ms }
+            });
         }
     }
 
@@ -202,7 +209,7 @@ impl Observer {
     fn record_members(&mut self) {
         if self.recorded_members != self.members {
             self.recorded_members.clone_from(&self.members);
-            self.record(Event::Members { members: self.members.clone() });
+            self.record(TimelineEvent::Members { members: self.members.clone() });
         }
     }
 
@@ -232,7 +239,7 @@ impl Observer {
                 Input::Peer { from, message } => self.on_message(node, from.0, message),
                 Input::Persisted { .. } => {
                     if let Some(append) = self.append.take().filter(|append| append.is_reported) {
-                        self.record(Event::DiskRecovered { ms: self.now_ms - append.since_ms });
+                        self.record(TimelineEvent::DiskRecovered { ms: self.now_ms - append.since_ms });
                     }
                 }
                 _ => {}
@@ -244,7 +251,7 @@ impl Observer {
         if let Some(link) = self.links.get_mut(&from) {
             let wait = std::mem::replace(&mut link.next_message, Wait::new(self.now_ms));
             if wait.is_reported {
-                self.record(Event::Heard { member: from, ms: self.now_ms - wait.since_ms });
+                self.record(TimelineEvent::Heard { member: from, ms: self.now_ms - wait.since_ms });
             }
         }
         match message {
@@ -284,7 +291,7 @@ impl Observer {
                     let link = Link {
                         next_message: Wait::new(self.now_ms),
                         connection: Connection::Open,
-                        round_trips: RoundTrips::default(),
+                        round_trips: ObservedRoundTrips::default(),
                     };
                     self.links.entry(member.0).or_insert(link);
                 }
@@ -308,11 +315,11 @@ impl Observer {
                 election.has_campaigned = true;
                 let is_transfer = message.context == TRANSFER;
                 let reason = if is_transfer { CampaignReason::Transfer } else { CampaignReason::Timeout };
-                Event::Campaign { term, reason }
+                TimelineEvent::Campaign { term, reason }
             }
             _ if is_vote(message) && election.voted_term < term => {
                 election.voted_term = term;
-                Event::Voted { term, candidate: to }
+                TimelineEvent::Voted { term, candidate: to }
             }
             MessageType::MsgTimeoutNow if election.handed_over != Some((term, to)) => {
                 election.handed_over = Some((term, to));
@@ -322,7 +329,7 @@ impl Observer {
                 let is_slow = std::mem::take(&mut election.has_slow_disk) && !node.gauges().is_stalled;
                 let of_disk = if is_slow { HandOverReason::SlowDisk } else { HandOverReason::StalledDisk };
                 let reason = requested.map_or(of_disk, |(_, reason)| reason);
-                Event::HandedOver { term, to, reason }
+                TimelineEvent::HandedOver { term, to, reason }
             }
             _ => return,
         };
@@ -333,30 +340,30 @@ impl Observer {
         let event = match *note {
             Note::LeaderChanged { leader, term, .. } => {
                 self.election.has_campaigned &= leader.is_none();
-                Event::Leader { term, leader: leader.map(|leader| leader.0) }
+                TimelineEvent::Leader { term, leader: leader.map(|leader| leader.0) }
             }
             Note::BecameLeader { term } => {
                 let votes = self.election.votes.iter().filter(|(voted, _)| *voted == term);
-                Event::Elected { term, votes: votes.map(|(_, member)| *member).collect() }
+                TimelineEvent::Elected { term, votes: votes.map(|(_, member)| *member).collect() }
             }
-            Note::SnapshotSending { to, index } => Event::SnapshotSent { to: to.0, index: index.0 },
+            Note::SnapshotSending { to, index } => TimelineEvent::SnapshotSent { to: to.0, index: index.0 },
             Note::SnapshotInstalled { index } => {
                 for renewals in self.holders.take_vanished(node, self.now_ms) {
                     self.record(renewals);
                 }
-                Event::SnapshotInstalled { index: index.0 }
+                TimelineEvent::SnapshotInstalled { index: index.0 }
             }
             Note::Alarm { member, alarm, is_raised } => {
-                Event::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
+                TimelineEvent::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
             }
-            Note::Removed => Event::Removed,
+            Note::Removed => TimelineEvent::Removed,
             Note::LeaderEnded(MemberId(member)) => {
                 self.record_silence(member);
-                Event::LeaderEnded { member }
+                TimelineEvent::LeaderEnded { member }
             }
             Note::LeaderDisconnected(MemberId(member)) => {
                 self.record_silence(member);
-                Event::LeaderDisconnected { member }
+                TimelineEvent::LeaderDisconnected { member }
             }
             Note::SlowDisk { .. } => return self.election.has_slow_disk = true,
             Note::LeaseEnded(ref lease) => {
@@ -364,9 +371,9 @@ impl Observer {
                 let now_ms = self.now_ms;
                 return self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
             }
-            Note::Doubting(ref why) => Event::Doubting { why: why.clone() },
-            Note::DoubtEnded { is_proved } => Event::DoubtEnded { is_proved },
-            Note::LogRepaired => Event::LogRepaired,
+            Note::Doubting(ref why) => TimelineEvent::Doubting { why: why.clone() },
+            Note::DoubtEnded { is_proved } => TimelineEvent::DoubtEnded { is_proved },
+            Note::LogRepaired => TimelineEvent::LogRepaired,
             _ => return,
         };
         self.record(event);
@@ -378,7 +385,7 @@ impl Observer {
             && next_message.becomes_long(0)
         {
             let ms = self.now_ms - next_message.since_ms;
-            self.record(Event::Silent { member, ms });
+            self.record(TimelineEvent::Silent { member, ms });
         }
     }
 
@@ -392,8 +399,10 @@ impl Observer {
         };
         if std::mem::replace(&mut link.connection, connection) != connection {
             self.record(match failure {
-                Some(why) => Event::Disconnected { member, why: crate::event::shortened(why.as_bytes()) },
-                None => Event::Reconnected { member },
+                Some(why) => {
+                    TimelineEvent::Disconnected { member, why: crate::event::shortened(why.as_bytes()) }
+                }
+                None => TimelineEvent::Reconnected { member },
             });
         }
     }
@@ -412,24 +421,24 @@ impl Observer {
     /// The run ends, with a failure or by a shutdown (`None`).
     pub fn on_stop(&mut self, failure: Option<String>) {
         self.record_members();
-        self.record(Event::Stopped { failure });
+        self.record(TimelineEvent::Stopped { failure });
     }
 
     /// Takes the entries that should be stored now. Usually there are none.
-    pub fn take_entries(&mut self) -> Vec<Entry> {
+    pub fn take_entries(&mut self) -> Vec<TimelineEntry> {
         if !std::mem::take(&mut self.is_due) {
             return Vec::new();
         }
         let offset_ms = self.last_tick.unix_ms - self.last_tick.at_ms;
-        self.events.drain(..).map(|(at_ms, event)| Entry::new(at_ms + offset_ms, event)).collect()
+        self.events.drain(..).map(|(at_ms, event)| TimelineEntry::new(at_ms + offset_ms, event)).collect()
     }
 
-    fn record(&mut self, event: Event) {
+    fn record(&mut self, event: TimelineEvent) {
         self.events.push((self.now_ms, event));
         self.is_due = true;
     }
 
-    fn record_routine(&mut self, event: Option<Event>) {
+    fn record_routine(&mut self, event: Option<TimelineEvent>) {
         self.events.extend(event.map(|event| (self.now_ms, event)));
     }
 }

@@ -7,7 +7,7 @@ mod picture;
 
 use crate::event::Id;
 use crate::incident::{Incident, Timeline};
-use crate::why::{Answer, What};
+use crate::why::{What, WhyAnswer};
 use crate::words::{self, date_and_time, duration, printable, time};
 
 /// Limit for the rows in the table of all entries.
@@ -17,7 +17,7 @@ const STYLE: &str =
     concat!(include_str!("page/lanes.css"), include_str!("page/screen.css"), include_str!("page/page.css"));
 
 /// `warnings`: sentences about the file from which the incident was read.
-pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> String {
+pub fn write(incident: &Incident, answers: &[WhyAnswer], warnings: &[String]) -> String {
     let first_ms = incident.entries().map(|(_, entry)| entry.at_ms).min().unwrap_or(0).max(incident.since_ms);
     let span = format!("From {} to {}.", date_and_time(first_ms), date_and_time(incident.until_ms));
     let redacted = if incident.is_redacted { " Names, keys, users and addresses are replaced." } else { "" };
@@ -37,7 +37,7 @@ pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> St
 }
 
 /// The picture of an answer as an SVG file. `None`: nothing has happened.
-pub fn image(incident: &Incident, answer: &Answer) -> Option<String> {
+pub fn image(incident: &Incident, answer: &WhyAnswer) -> Option<String> {
     Some(picture::of(incident, answer.subject.as_ref()?).file())
 }
 
@@ -46,7 +46,7 @@ pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-fn section(incident: &Incident, answer: &Answer) -> String {
+fn section(incident: &Incident, answer: &WhyAnswer) -> String {
     let Some(subject) = &answer.subject else {
         return format!(
             "<section>\n<p>{}</p>\n{}</section>\n",
@@ -72,7 +72,7 @@ fn section(incident: &Incident, answer: &Answer) -> String {
     )
 }
 
-fn gaps(answer: &Answer) -> String {
+fn gaps(answer: &WhyAnswer) -> String {
     answer.gaps.iter().map(|text| format!("<p class=\"gap\">{}</p>\n", escape(text))).collect()
 }
 

@@ -15,7 +15,7 @@ use holdfast_core::recover::Listed;
 use holdfast_core::{Boot, Bootstrap, Config, Effect, Input, Limits, Node, Options, Start};
 use serde::{Deserialize, Serialize};
 
-pub use replay::{Ending, Replay, ReplayError};
+pub use replay::{RecordedRun, RecordingReadError, ReplayEnd};
 
 /// The release that writes and reads recordings.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");

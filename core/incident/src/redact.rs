@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::event::Event;
+use crate::event::TimelineEvent;
 use crate::incident::Incident;
 
 /// Stands for a message of the system, which may contain paths and addresses.
@@ -30,43 +30,45 @@ impl Incident {
         for entry in self.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
             // Each event is listed, so that a new one cannot be forgotten.
             match &mut entry.event {
-                Event::Started(run) => aliases.replace("member", &mut run.name),
-                Event::Members { members } => {
+                TimelineEvent::Started(run) => aliases.replace("member", &mut run.name),
+                TimelineEvent::Members { members } => {
                     members.iter_mut().for_each(|peer| aliases.replace("member", &mut peer.name));
                 }
-                Event::Stopped { failure: Some(why) }
-                | Event::Disconnected { why, .. }
-                | Event::Doubting { why } => MESSAGE.clone_into(why),
-                Event::Renewals(renewals) => {
+                TimelineEvent::Stopped { failure: Some(why) }
+                | TimelineEvent::Disconnected { why, .. }
+                | TimelineEvent::Doubting { why } => MESSAGE.clone_into(why),
+                TimelineEvent::Renewals(renewals) => {
                     aliases.replace("address", &mut renewals.address);
                     aliases.replace("user", &mut renewals.user);
                 }
-                Event::LeaseEnded(end) => end.keys.iter_mut().for_each(|key| aliases.replace("key", key)),
-                Event::Stopped { failure: None }
-                | Event::Removed
-                | Event::Leader { .. }
-                | Event::Campaign { .. }
-                | Event::Voted { .. }
-                | Event::Elected { .. }
-                | Event::HandedOver { .. }
-                | Event::Silent { .. }
-                | Event::Heard { .. }
-                | Event::Reconnected { .. }
-                | Event::LeaderEnded { .. }
-                | Event::LeaderDisconnected { .. }
-                | Event::SlowLink { .. }
-                | Event::SlowLinkEnded { .. }
-                | Event::DiskStalled { .. }
-                | Event::DiskRecovered { .. }
-                | Event::DoubtEnded { .. }
-                | Event::LogRepaired
-                | Event::Paused { .. }
-                | Event::Busy { .. }
-                | Event::ClockStepped { .. }
-                | Event::SnapshotSent { .. }
-                | Event::SnapshotInstalled { .. }
-                | Event::Alarm { .. }
-                | Event::Dropped { .. } => {}
+                TimelineEvent::LeaseEnded(end) => {
+                    end.keys.iter_mut().for_each(|key| aliases.replace("key", key))
+                }
+                TimelineEvent::Stopped { failure: None }
+                | TimelineEvent::Removed
+                | TimelineEvent::Leader { .. }
+                | TimelineEvent::Campaign { .. }
+                | TimelineEvent::Voted { .. }
+                | TimelineEvent::Elected { .. }
+                | TimelineEvent::HandedOver { .. }
+                | TimelineEvent::Silent { .. }
+                | TimelineEvent::Heard { .. }
+                | TimelineEvent::Reconnected { .. }
+                | TimelineEvent::LeaderEnded { .. }
+                | TimelineEvent::LeaderDisconnected { .. }
+                | TimelineEvent::SlowLink { .. }
+                | TimelineEvent::SlowLinkEnded { .. }
+                | TimelineEvent::DiskStalled { .. }
+                | TimelineEvent::DiskRecovered { .. }
+                | TimelineEvent::DoubtEnded { .. }
+                | TimelineEvent::LogRepaired
+                | TimelineEvent::Paused { .. }
+                | TimelineEvent::Busy { .. }
+                | TimelineEvent::ClockStepped { .. }
+                | TimelineEvent::SnapshotSent { .. }
+                | TimelineEvent::SnapshotInstalled { .. }
+                | TimelineEvent::Alarm { .. }
+                | TimelineEvent::Dropped { .. } => {}
             }
         }
         for missing in &mut self.missing {

@@ -10,11 +10,11 @@ use std::fmt::Write as _;
 
 use thiserror::Error;
 
-use crate::event::{Event, Id};
+use crate::event::{Id, TimelineEvent};
 use crate::forced::without_forks;
 use crate::incident::Incident;
-use crate::trouble::{self, Cause, Trouble};
-use crate::why::{self, Answer, Subject, What};
+use crate::trouble::{self, Trouble, TroubleCause};
+use crate::why::{self, Subject, What, WhyAnswer};
 use steps::Steps;
 
 /// Members that the simulator supports.
@@ -33,7 +33,7 @@ const TROUBLES_MAX: usize = 200;
 /// Why an answer cannot be replayed.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum ScenarioError {
+pub enum NoScenario {
     #[error("no leader was lost and no lease expired in this incident, so there is nothing to replay")]
     NothingHappened,
     #[error("the cause of this incident is unknown or was intended, so there is no fault to replay")]
@@ -44,7 +44,7 @@ pub enum ScenarioError {
 
 /// What a replay must repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum IncidentKind {
     /// The first member loses the leadership.
     Leader,
     /// The first holder gives up, or its lease expires.
@@ -54,48 +54,48 @@ pub enum Kind {
     SplitBrain,
 }
 
-impl Kind {
+impl IncidentKind {
     /// All kinds, with their names in files.
-    pub const NAMES: [(&str, Kind); 4] = [
-        ("leader", Kind::Leader),
-        ("lost_lock", Kind::LostLock),
-        ("late_expiry", Kind::LateExpiry),
-        ("split_brain", Kind::SplitBrain),
+    pub const NAMES: [(&str, IncidentKind); 4] = [
+        ("leader", IncidentKind::Leader),
+        ("lost_lock", IncidentKind::LostLock),
+        ("late_expiry", IncidentKind::LateExpiry),
+        ("split_brain", IncidentKind::SplitBrain),
     ];
 
     /// `None`: the answer says that nothing has happened.
-    pub fn of(answer: &Answer) -> Option<Kind> {
+    pub fn of(answer: &WhyAnswer) -> Option<IncidentKind> {
         Some(match &answer.subject.as_ref()?.what {
-            What::Leader { .. } => Kind::Leader,
-            What::Split { .. } => Kind::SplitBrain,
+            What::Leader { .. } => IncidentKind::Leader,
+            What::Split { .. } => IncidentKind::SplitBrain,
             What::Lease { holder: Some(holder), .. }
                 if answer.delay_ms().is_some()
-                    && answer.causes == [Cause::SilentHolder]
+                    && answer.causes == [TroubleCause::SilentHolder]
                     && holder.tried_ms.is_none() =>
             {
-                Kind::LateExpiry
+                IncidentKind::LateExpiry
             }
-            What::Lease { .. } => Kind::LostLock,
+            What::Lease { .. } => IncidentKind::LostLock,
         })
     }
 
     fn name(self) -> &'static str {
-        Kind::NAMES.iter().find(|(_, kind)| *kind == self).expect("each kind has a name").0
+        IncidentKind::NAMES.iter().find(|(_, kind)| *kind == self).expect("each kind has a name").0
     }
 }
 
 /// The scenario in which the subject of an answer should happen again.
-pub fn write(whole: &Incident, answer: &Answer) -> Result<String, ScenarioError> {
+pub fn write(whole: &Incident, answer: &WhyAnswer) -> Result<String, NoScenario> {
     let (subject, kind) =
-        answer.subject.as_ref().zip(Kind::of(answer)).ok_or(ScenarioError::NothingHappened)?;
-    let is_fault = |cause: &&Cause| !matches!(cause, Cause::Revoked | Cause::Removed);
-    let cause = *answer.causes.first().filter(is_fault).ok_or(ScenarioError::NoFault)?;
+        answer.subject.as_ref().zip(IncidentKind::of(answer)).ok_or(NoScenario::NothingHappened)?;
+    let is_fault = |cause: &&TroubleCause| !matches!(cause, TroubleCause::Revoked | TroubleCause::Removed);
+    let cause = *answer.causes.first().filter(is_fault).ok_or(NoScenario::NoFault)?;
     let incident = &*without_forks(whole);
     let members = members(incident, subject)?;
 
     let last_ms = subject.at_ms + AFTERMATH_MS_MAX;
     let (election_ms, heartbeat_ms) = incident.timing_at(subject.at_ms);
-    let over_ms = if kind == Kind::Leader { subject.until_ms - election_ms } else { subject.at_ms };
+    let over_ms = if kind == IncidentKind::Leader { subject.until_ms - election_ms } else { subject.at_ms };
     let mut troubles = with_relapses(trouble::find(incident, subject.from_ms, last_ms), over_ms);
     let is_shortened = troubles.len() > TROUBLES_MAX;
     troubles.truncate(TROUBLES_MAX);
@@ -114,7 +114,7 @@ pub fn write(whole: &Incident, answer: &Answer) -> Result<String, ScenarioError>
 
     line(&mut text, format_args!("\n# With this table, the first member leads at the time 0.\n[incident]"));
     line(&mut text, format_args!("event = \"{}\"\ncause = \"{}\"", kind.name(), cause.name()));
-    if let Some(delay_ms) = answer.delay_ms().filter(|_| kind == Kind::LateExpiry) {
+    if let Some(delay_ms) = answer.delay_ms().filter(|_| kind == IncidentKind::LateExpiry) {
         line(&mut text, format_args!("late_by = \"{delay_ms}ms\""));
     }
     let mut guesses = premises::guesses(incident, subject, &troubles, last_ms);
@@ -126,7 +126,9 @@ pub fn write(whole: &Incident, answer: &Answer) -> Result<String, ScenarioError>
 }
 
 fn orders_elections(incident: &Incident) -> bool {
-    incident.entries().any(|(_, entry)| matches!(&entry.event, Event::Started(run) if run.orders_elections))
+    incident
+        .entries()
+        .any(|(_, entry)| matches!(&entry.event, TimelineEvent::Started(run) if run.orders_elections))
 }
 
 /// Keeps the troubles up to a time, and those later ones that continue them. With a longer timeout or TTL, the rest of
@@ -154,9 +156,9 @@ fn list(text: &mut String, key: &str, items: impl Iterator<Item = String>) {
 }
 
 /// What has happened in a replay: the end of this lease, or else the first loss of a leader after the time 0.
-pub fn outcome(mut replay: Incident, lease: Option<i64>) -> Option<Answer> {
+pub fn outcome(mut replay: Incident, lease: Option<i64>) -> Option<WhyAnswer> {
     replay.since_ms = 1;
-    let has_happened = |answer: &Answer| answer.subject.is_some();
+    let has_happened = |answer: &WhyAnswer| answer.subject.is_some();
     if let Some(id) = lease {
         return Some(why::lease(&replay, id)).filter(has_happened);
     }
@@ -165,10 +167,10 @@ pub fn outcome(mut replay: Incident, lease: Option<i64>) -> Option<Answer> {
 }
 
 /// Whether the outcome of a replay has the cause of the incident, as far as a scenario can express that.
-pub fn is_repeated(cause: Cause, outcome: &Answer) -> bool {
+pub fn is_repeated(cause: TroubleCause, outcome: &WhyAnswer) -> bool {
     outcome.causes.iter().any(|replayed| match (cause, *replayed) {
-        (Cause::Overload, replayed) => replayed == Cause::Paused,
-        (Cause::Network, other) | (other, Cause::Network) => other.is_network(),
+        (TroubleCause::Overload, replayed) => replayed == TroubleCause::Paused,
+        (TroubleCause::Network, other) | (other, TroubleCause::Network) => other.is_network(),
         (cause, replayed) => cause == replayed || cause.is_down() && replayed.is_down(),
     })
 }
@@ -184,7 +186,7 @@ fn quoted(text: &str) -> String {
 
 /// The voters, with the first leader at the front. Those that matter come before the others, so that the scenario can
 /// also run with fewer members.
-fn members(incident: &Incident, subject: &Subject) -> Result<Vec<Id>, ScenarioError> {
+fn members(incident: &Incident, subject: &Subject) -> Result<Vec<Id>, NoScenario> {
     let voters = incident.members_at(subject.at_ms - 1).iter().filter(|peer| !peer.is_learner);
     let mut members: Vec<Id> = voters.map(|peer| peer.id).collect();
     let (leader, second) = match &subject.what {
@@ -199,6 +201,6 @@ fn members(incident: &Incident, subject: &Subject) -> Result<Vec<Id>, ScenarioEr
     if (1..=MEMBERS_MAX).contains(&members.len()) {
         Ok(members)
     } else {
-        Err(ScenarioError::MemberCount(members.len()))
+        Err(NoScenario::MemberCount(members.len()))
     }
 }

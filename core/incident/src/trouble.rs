@@ -8,7 +8,7 @@ mod slow;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use crate::event::{Entry, Event, Id};
+use crate::event::{Id, TimelineEntry, TimelineEvent};
 use crate::forced::without_forks;
 use crate::incident::{Incident, Names, Timeline};
 use crate::words::{duration, printable, time};
@@ -19,7 +19,7 @@ pub const ONGOING: i64 = i64::MAX / 2;
 /// Why a leader was lost, or a lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum TroubleCause {
     /// Messages were lost in both directions.
     Partition,
     /// Messages were lost in one direction, while those in the other arrived.
@@ -53,45 +53,58 @@ pub enum Cause {
     Restored,
 }
 
-impl Cause {
+impl TroubleCause {
     /// All causes, with their names in files and in JSON.
-    pub const NAMES: [(&str, Cause); 17] = [
-        ("partition", Cause::Partition),
-        ("one_way_loss", Cause::OneWayLoss),
-        ("network", Cause::Network),
-        ("stalled_disk", Cause::StalledDisk),
-        ("paused", Cause::Paused),
-        ("overload", Cause::Overload),
-        ("killed", Cause::Killed),
-        ("failed", Cause::Failed),
-        ("shutdown", Cause::Shutdown),
-        ("unreachable", Cause::Unreachable),
-        ("transfer", Cause::Transfer),
-        ("removed", Cause::Removed),
-        ("silent_holder", Cause::SilentHolder),
-        ("revoked", Cause::Revoked),
-        ("slow_network", Cause::SlowNetwork),
-        ("forced", Cause::Forced),
-        ("restored", Cause::Restored),
+    pub const NAMES: [(&str, TroubleCause); 17] = [
+        ("partition", TroubleCause::Partition),
+        ("one_way_loss", TroubleCause::OneWayLoss),
+        ("network", TroubleCause::Network),
+        ("stalled_disk", TroubleCause::StalledDisk),
+        ("paused", TroubleCause::Paused),
+        ("overload", TroubleCause::Overload),
+        ("killed", TroubleCause::Killed),
+        ("failed", TroubleCause::Failed),
+        ("shutdown", TroubleCause::Shutdown),
+        ("unreachable", TroubleCause::Unreachable),
+        ("transfer", TroubleCause::Transfer),
+        ("removed", TroubleCause::Removed),
+        ("silent_holder", TroubleCause::SilentHolder),
+        ("revoked", TroubleCause::Revoked),
+        ("slow_network", TroubleCause::SlowNetwork),
+        ("forced", TroubleCause::Forced),
+        ("restored", TroubleCause::Restored),
     ];
 
     pub fn name(self) -> &'static str {
-        Cause::NAMES.iter().find(|(_, cause)| *cause == self).expect("each cause has a name").0
+        TroubleCause::NAMES.iter().find(|(_, cause)| *cause == self).expect("each cause has a name").0
     }
 
     pub(crate) fn is_network(self) -> bool {
-        matches!(self, Cause::Partition | Cause::OneWayLoss | Cause::Network | Cause::SlowNetwork)
+        matches!(
+            self,
+            TroubleCause::Partition
+                | TroubleCause::OneWayLoss
+                | TroubleCause::Network
+                | TroubleCause::SlowNetwork
+        )
     }
 
     pub(crate) fn is_down(self) -> bool {
-        matches!(self, Cause::Killed | Cause::Failed | Cause::Shutdown | Cause::Unreachable | Cause::Forced)
+        matches!(
+            self,
+            TroubleCause::Killed
+                | TroubleCause::Failed
+                | TroubleCause::Shutdown
+                | TroubleCause::Unreachable
+                | TroubleCause::Forced
+        )
     }
 }
 
 /// A time in which a member could not work, or in which its messages to `peer` were lost or delayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    pub cause: Cause,
+    pub cause: TroubleCause,
     pub member: Id,
     /// Set for faults of the network.
     pub peer: Option<Id>,
@@ -108,7 +121,7 @@ pub struct Trouble {
 }
 
 impl Trouble {
-    fn new(cause: Cause, member: Id, from_ms: i64, until_ms: i64) -> Trouble {
+    fn new(cause: TroubleCause, member: Id, from_ms: i64, until_ms: i64) -> Trouble {
         Trouble {
             cause,
             member,
@@ -132,7 +145,7 @@ impl Trouble {
 
     /// For how long it has kept a member from hearing another one.
     pub fn gap_ms(&self) -> i64 {
-        if self.cause == Cause::SlowNetwork { self.round_trip_ms } else { self.lasts_ms() }
+        if self.cause == TroubleCause::SlowNetwork { self.round_trip_ms } else { self.lasts_ms() }
     }
 
     fn is_reverse_of(&self, other: &Trouble) -> bool {
@@ -177,7 +190,7 @@ pub fn find(incident: &Incident, from_ms: i64, until_ms: i64) -> Vec<Trouble> {
     let classified = silences.iter().filter_map(|silence| {
         let cause = classify(incident, silence, &silences, &troubles)?;
         let is_doubtful = is_doubtful(incident, cause, silence, &silences, &suspected_ms);
-        Some(Trouble { cause: if is_doubtful { Cause::Network } else { cause }, ..silence.clone() })
+        Some(Trouble { cause: if is_doubtful { TroubleCause::Network } else { cause }, ..silence.clone() })
     });
     let of_network = slow::with_silences(incident, slow::links(measured, &troubles), classified.collect());
     troubles.extend(of_network);
@@ -192,34 +205,42 @@ fn read_states(timeline: &Timeline, troubles: &mut Vec<Trouble>, silences: &mut 
     let own = timeline.member;
     let silence = |member, from_ms, until_ms| Trouble {
         peer: Some(own),
-        ..Trouble::new(Cause::Network, member, from_ms, until_ms)
+        ..Trouble::new(TroubleCause::Network, member, from_ms, until_ms)
     };
     // The beginnings of what has not ended: a silence of a member, or a stall of the disk (`None`).
     let mut open: BTreeMap<Option<Id>, i64> = BTreeMap::new();
     let mut found = Vec::new();
     let mut close = |what: Option<Id>, from_ms, until_ms| match what {
         Some(member) => silences.push(silence(member, from_ms, until_ms)),
-        None => found.push(Trouble::new(Cause::StalledDisk, own, from_ms, until_ms)),
+        None => found.push(Trouble::new(TroubleCause::StalledDisk, own, from_ms, until_ms)),
     };
     let mut last_ms = 0;
-    for Entry { at_ms, event } in timeline.entries.iter().filter(|entry| entry.event.lease().is_none()) {
+    for TimelineEntry { at_ms, event } in
+        timeline.entries.iter().filter(|entry| entry.event.lease().is_none())
+    {
         let at_ms = *at_ms;
         match *event {
-            Event::Paused { ms } => troubles.push(Trouble::new(Cause::Paused, own, at_ms - ms, at_ms)),
-            Event::Busy { ms } => troubles.push(Trouble::new(Cause::Overload, own, at_ms - ms, at_ms)),
-            Event::Silent { member, ms } => drop(open.insert(Some(member), at_ms - ms)),
-            Event::DiskStalled { ms } => drop(open.insert(None, at_ms - ms)),
-            Event::Heard { member, ms } => {
+            TimelineEvent::Paused { ms } => {
+                troubles.push(Trouble::new(TroubleCause::Paused, own, at_ms - ms, at_ms))
+            }
+            TimelineEvent::Busy { ms } => {
+                troubles.push(Trouble::new(TroubleCause::Overload, own, at_ms - ms, at_ms))
+            }
+            TimelineEvent::Silent { member, ms } => drop(open.insert(Some(member), at_ms - ms)),
+            TimelineEvent::DiskStalled { ms } => drop(open.insert(None, at_ms - ms)),
+            TimelineEvent::Heard { member, ms } => {
                 close(Some(member), open.remove(&Some(member)).unwrap_or(at_ms - ms), at_ms)
             }
-            Event::DiskRecovered { ms } => close(None, open.remove(&None).unwrap_or(at_ms - ms), at_ms),
-            Event::Members { ref members } => {
+            TimelineEvent::DiskRecovered { ms } => {
+                close(None, open.remove(&None).unwrap_or(at_ms - ms), at_ms)
+            }
+            TimelineEvent::Members { ref members } => {
                 let is_removed = |what: &Option<Id>, _: &mut i64| {
                     what.is_some_and(|id| members.iter().all(|it| it.id != id))
                 };
                 open.extract_if(.., is_removed).for_each(|(what, from_ms)| close(what, from_ms, at_ms));
             }
-            Event::Started(_) => std::mem::take(&mut open)
+            TimelineEvent::Started(_) => std::mem::take(&mut open)
                 .into_iter()
                 .for_each(|(what, from_ms)| close(what, from_ms, last_ms)),
             _ => {}
@@ -240,9 +261,9 @@ fn downtimes(
     span: &RangeInclusive<i64>,
 ) -> Vec<Trouble> {
     let own = timeline.member;
-    let down = |last: &Entry, until_ms: i64| {
-        if let Event::Stopped { failure } = &last.event {
-            let cause = if failure.is_some() { Cause::Failed } else { Cause::Shutdown };
+    let down = |last: &TimelineEntry, until_ms: i64| {
+        if let TimelineEvent::Stopped { failure } = &last.event {
+            let cause = if failure.is_some() { TroubleCause::Failed } else { TroubleCause::Shutdown };
             return Some(Trouble {
                 failure: failure.clone(),
                 ..Trouble::new(cause, own, last.at_ms, until_ms)
@@ -270,28 +291,30 @@ fn downtimes(
         let is_start_known = exact_ms.is_some_and(|at_ms| at_ms > last.at_ms - election_ms);
         Some(Trouble {
             is_start_known,
-            ..Trouble::new(Cause::Killed, own, from_ms.max(last.at_ms), until_ms)
+            ..Trouble::new(TroubleCause::Killed, own, from_ms.max(last.at_ms), until_ms)
         })
     };
-    let is_of_run =
-        |entry: &&Entry| entry.event.lease().is_none() && !matches!(entry.event, Event::Dropped { .. });
-    let entries: Vec<&Entry> = timeline.entries.iter().filter(is_of_run).collect();
-    let restarts = entries.windows(2).filter(|pair| matches!(pair[1].event, Event::Started(_)));
+    let is_of_run = |entry: &&TimelineEntry| {
+        entry.event.lease().is_none() && !matches!(entry.event, TimelineEvent::Dropped { .. })
+    };
+    let entries: Vec<&TimelineEntry> = timeline.entries.iter().filter(is_of_run).collect();
+    let restarts = entries.windows(2).filter(|pair| matches!(pair[1].event, TimelineEvent::Started(_)));
     // The entries before a span only describe a state, and do not show how a run has ended.
     let since_ms = incident.since_ms.max(dropped_until(timeline)).max(*span.start());
     let restarts = restarts.filter(|pair| pair[1].at_ms >= since_ms && pair[0].at_ms <= *span.end());
     let last = entries.last().filter(|_| timeline.clock_ahead_ms.is_none());
     let ends = restarts.map(|pair| (pair[0], pair[1].at_ms)).chain(last.map(|last| (*last, ONGOING)));
-    let fork = entries.last().filter(|last| matches!(&last.event, Event::Started(run) if run.is_forced));
-    let fork = fork.map(|start| Trouble::new(Cause::Forced, own, start.at_ms, ONGOING));
+    let fork =
+        entries.last().filter(|last| matches!(&last.event, TimelineEvent::Started(run) if run.is_forced));
+    let fork = fork.map(|start| Trouble::new(TroubleCause::Forced, own, start.at_ms, ONGOING));
     ends.filter_map(|(last, until_ms)| down(last, until_ms)).chain(fork).collect()
 }
 
 /// Whether the member that has noticed a silence had only just started, so that the silence may have begun earlier.
 fn begins_with_a_start(incident: &Incident, silence: &Trouble) -> bool {
     let (election_ms, _) = incident.timing_at(silence.from_ms);
-    let is_start = |entry: &Entry| {
-        matches!(entry.event, Event::Started(_))
+    let is_start = |entry: &TimelineEntry| {
+        matches!(entry.event, TimelineEvent::Started(_))
             && (0..election_ms / 2).contains(&(silence.from_ms - entry.at_ms))
     };
     silence
@@ -302,7 +325,8 @@ fn begins_with_a_start(incident: &Incident, silence: &Trouble) -> bool {
 
 /// The time up to which a timeline lacks entries that are not about leases.
 pub fn dropped_until(timeline: &Timeline) -> i64 {
-    let dropped = timeline.entries.iter().filter(|entry| entry.event == Event::Dropped { of_leases: false });
+    let dropped =
+        timeline.entries.iter().filter(|entry| entry.event == TimelineEvent::Dropped { of_leases: false });
     dropped.map(|entry| entry.at_ms + 1).max().unwrap_or(0)
 }
 
@@ -324,12 +348,12 @@ fn unreachable(incident: &Incident, silences: &[Trouble]) -> Vec<Trouble> {
             Some(same) => {
                 (same.from_ms, same.until_ms) = (same.from_ms.min(from_ms), same.until_ms.max(until_ms))
             }
-            None => found.push(Trouble::new(Cause::Unreachable, member, from_ms, until_ms)),
+            None => found.push(Trouble::new(TroubleCause::Unreachable, member, from_ms, until_ms)),
         }
     }
 
     for trouble in &mut found {
-        let end = Event::LeaderEnded { member: trouble.member };
+        let end = TimelineEvent::LeaderEnded { member: trouble.member };
         trouble.is_end_seen =
             incident.entries().any(|(_, it)| it.event == end && trouble.overlaps(it.at_ms, it.at_ms));
     }
@@ -381,7 +405,7 @@ fn classify(
     silence: &Trouble,
     silences: &[Trouble],
     troubles: &[Trouble],
-) -> Option<Cause> {
+) -> Option<TroubleCause> {
     let (election_ms, heartbeat_ms) = incident.timing_at(silence.from_ms);
     let slack_ms = 5 * heartbeat_ms;
     let end = |it: &Trouble| it.until_ms.min(incident.until_ms);
@@ -402,16 +426,20 @@ fn classify(
         !troubles.iter().filter(is_at_an_end).any(|it| it.overlaps(silence.from_ms, silence.until_ms));
     let cause = match reverse.clone().max_by_key(|it| it.lasts_ms()) {
         Some(other) if is_echo(silence, other) => return None,
-        _ if !have_run => Cause::Network,
+        _ if !have_run => TroubleCause::Network,
         Some(other) if other.from_ms > silence.from_ms + spread_ms => {
             // On a slow link, the silence of the responses begins when that of the requests ends.
-            if end(silence) > other.from_ms + spread_ms { Cause::OneWayLoss } else { Cause::Network }
+            if end(silence) > other.from_ms + spread_ms {
+                TroubleCause::OneWayLoss
+            } else {
+                TroubleCause::Network
+            }
         }
-        Some(other) if silence.from_ms > other.from_ms + spread_ms => Cause::Network,
-        Some(other) if !is_short(other) && !is_short(silence) => Cause::Partition,
-        Some(_) if reverse.any(|other| is_echo(other, silence)) => Cause::OneWayLoss,
-        None if !is_short(silence) => Cause::OneWayLoss,
-        _ => Cause::Network,
+        Some(other) if silence.from_ms > other.from_ms + spread_ms => TroubleCause::Network,
+        Some(other) if !is_short(other) && !is_short(silence) => TroubleCause::Partition,
+        Some(_) if reverse.any(|other| is_echo(other, silence)) => TroubleCause::OneWayLoss,
+        None if !is_short(silence) => TroubleCause::OneWayLoss,
+        _ => TroubleCause::Network,
     };
     Some(cause)
 }
@@ -419,20 +447,20 @@ fn classify(
 /// Whether a slow link could also have caused a silence that looks like this kind of loss.
 fn is_doubtful(
     incident: &Incident,
-    cause: Cause,
+    cause: TroubleCause,
     silence: &Trouble,
     silences: &[Trouble],
     suspected_ms: &[i64],
 ) -> bool {
     let spread_ms = spread_ms(incident, silence.from_ms);
     match cause {
-        Cause::Partition => {
+        TroubleCause::Partition => {
             let may_still_arrive =
                 silence.until_ms == ONGOING && incident.until_ms - silence.from_ms <= slow::DELAY_MS_MAX;
             may_still_arrive || suspected_ms.iter().any(|at_ms| (at_ms - silence.from_ms).abs() <= spread_ms)
         }
         // The two connections of a very slow link time out at different moments.
-        Cause::OneWayLoss => silences.iter().any(|it| {
+        TroubleCause::OneWayLoss => silences.iter().any(|it| {
             it.is_reverse_of(silence)
                 && it.from_ms < silence.from_ms - spread_ms
                 && it.until_ms > silence.from_ms - slow::DELAY_MS_MAX
@@ -445,8 +473,8 @@ fn is_doubtful(
 fn followed(incident: &Incident, member: Id, at_ms: i64) -> Option<Id> {
     let earlier = incident.timeline(member)?.entries.iter().rev().filter(|entry| entry.at_ms <= at_ms);
     let mut leaders = earlier.filter_map(|entry| match entry.event {
-        Event::Leader { leader, .. } => Some(leader),
-        Event::Started(_) => Some(None),
+        TimelineEvent::Leader { leader, .. } => Some(leader),
+        TimelineEvent::Started(_) => Some(None),
         _ => None,
     });
     leaders.next()?
@@ -456,7 +484,11 @@ fn followed(incident: &Incident, member: Id, at_ms: i64) -> Option<Id> {
 pub fn describe(names: &Names, subject: Id, troubles: &[Trouble]) -> Vec<String> {
     let mut groups: Vec<Vec<&Trouble>> = Vec::new();
     let kind = |it: &Trouble| {
-        (it.cause, it.other_end(subject).is_some(), it.cause != Cause::OneWayLoss || it.member == subject)
+        (
+            it.cause,
+            it.other_end(subject).is_some(),
+            it.cause != TroubleCause::OneWayLoss || it.member == subject,
+        )
     };
     for trouble in troubles {
         let is_same = |group: &&mut Vec<&Trouble>| {
@@ -484,36 +516,40 @@ fn describe_group(names: &Names, subject: Id, group: &[&Trouble]) -> String {
     let name = names.of(subject);
     let others = names.list(group.iter().filter_map(|it| it.other_end(subject)));
     match first.cause {
-        Cause::Partition => format!("The network cut {name} off from {others} in both directions {span}"),
-        Cause::OneWayLoss if first.member == subject => {
+        TroubleCause::Partition => {
+            format!("The network cut {name} off from {others} in both directions {span}")
+        }
+        TroubleCause::OneWayLoss if first.member == subject => {
             format!(
                 "Messages from {name} did not reach {others} {span}, while those in the other direction arrived"
             )
         }
-        Cause::OneWayLoss => {
+        TroubleCause::OneWayLoss => {
             format!(
                 "Messages from {others} did not reach {name} {span}, while those in the other direction arrived"
             )
         }
-        Cause::Network => {
+        TroubleCause::Network => {
             format!("The network lost or delayed messages on the links of {name} to {others} {span}")
         }
-        Cause::SlowNetwork => {
+        TroubleCause::SlowNetwork => {
             let longest = duration(group.iter().map(|it| it.round_trip_ms).max().unwrap_or_default());
             format!("The links of {name} to {others} were slow {span}: a round trip took {longest}")
         }
-        Cause::Forced => {
+        TroubleCause::Forced => {
             format!("{name} was started with --force-new-cluster, and was a cluster of its own {span}")
         }
-        Cause::StalledDisk => format!("The disk of {name} did not complete a write {span}"),
-        Cause::Paused => format!("The process of {name} did not run {span}"),
-        Cause::Overload => format!("{name} was too busy to send or answer messages {span}"),
-        Cause::Killed => format!("The process of {name} ended without a shutdown, and was down {span}"),
-        Cause::Failed => {
+        TroubleCause::StalledDisk => format!("The disk of {name} did not complete a write {span}"),
+        TroubleCause::Paused => format!("The process of {name} did not run {span}"),
+        TroubleCause::Overload => format!("{name} was too busy to send or answer messages {span}"),
+        TroubleCause::Killed => {
+            format!("The process of {name} ended without a shutdown, and was down {span}")
+        }
+        TroubleCause::Failed => {
             let why = printable(first.failure.as_deref().unwrap_or_default());
             format!("{name} stopped with an error ({why}), and was down {span}")
         }
-        Cause::Shutdown => format!("{name} was shut down, and was down {span}"),
+        TroubleCause::Shutdown => format!("{name} was shut down, and was down {span}"),
         _ if first.is_end_seen => {
             format!(
                 "{name} was silent {span}, and its port was closed; only its timeline can show why it ended"

@@ -12,15 +12,15 @@ mod split;
 
 use std::collections::BTreeSet;
 
-use crate::event::{Entry, Event, Id};
+use crate::event::{Id, TimelineEntry, TimelineEvent};
 use crate::forced::without_forks;
 use crate::incident::Incident;
-use crate::trouble::{Cause, Trouble};
+use crate::trouble::{Trouble, TroubleCause};
 use crate::words;
 pub(crate) use gaps::unknown_voters;
 pub use gaps::{breaks, founded_ms, gaps};
 pub use leader::leader;
-pub(crate) use lease::Holder;
+pub(crate) use lease::HolderEvidence;
 pub use lease::{ended_leases, latest_expiry, lease, lease_end};
 pub use split::split;
 
@@ -30,11 +30,11 @@ const EVIDENCE_MAX: usize = 16;
 /// The answer to a question. All texts are whole sentences that can be printed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Answer {
+pub struct WhyAnswer {
     /// What has happened, and why.
     pub sentences: Vec<String>,
     /// The main one first. Empty if the cause is unknown, or nothing has happened.
-    pub causes: Vec<Cause>,
+    pub causes: Vec<TroubleCause>,
     pub remedy: Option<String>,
     /// Entries of the timelines with their times, oldest first.
     pub evidence: Vec<(i64, String)>,
@@ -67,7 +67,7 @@ pub(crate) enum What {
     Lease {
         id: i64,
         ttl_s: i64,
-        holder: Option<Holder>,
+        holder: Option<HolderEvidence>,
     },
     /// `members`: those that have left the original cluster, the first one first.
     Split {
@@ -75,10 +75,10 @@ pub(crate) enum What {
     },
 }
 
-impl Answer {
+impl WhyAnswer {
     /// An answer that needs no timelines.
-    pub fn plain(sentence: String) -> Answer {
-        Answer { sentences: vec![sentence], ..Answer::default() }
+    pub fn plain(sentence: String) -> WhyAnswer {
+        WhyAnswer { sentences: vec![sentence], ..WhyAnswer::default() }
     }
 
     /// When the leader was lost, or the lease has ended. `None`: the timelines do not show that.
@@ -100,7 +100,7 @@ impl Answer {
         }
         // Links whose direction is unknown add nothing to others of the same fault.
         if self.causes.iter().filter(|cause| cause.is_network()).count() > 1 {
-            self.causes.retain(|cause| *cause != Cause::Network);
+            self.causes.retain(|cause| *cause != TroubleCause::Network);
         }
         let sentences = crate::trouble::describe(&incident.names(), member, troubles);
         self.sentences.extend(sentences.into_iter().map(|sentence| sentence + "."));
@@ -119,10 +119,10 @@ impl Answer {
     }
 
     /// Adds the subject, and with it the evidence and the gaps.
-    fn about(mut self, incident: &Incident, subject: Subject) -> Answer {
+    fn about(mut self, incident: &Incident, subject: Subject) -> WhyAnswer {
         let lease = if let What::Lease { id, .. } = subject.what { Some(id) } else { None };
-        let is_evidence = |(_, entry): &(Id, &Entry)| match &entry.event {
-            Event::Members { .. } | Event::Reconnected { .. } => false,
+        let is_evidence = |(_, entry): &(Id, &TimelineEntry)| match &entry.event {
+            TimelineEvent::Members { .. } | TimelineEvent::Reconnected { .. } => false,
             event => event.lease().is_none_or(|id| Some(id) == lease),
         };
         let mut entries = incident.merged(subject.from_ms, subject.until_ms);
@@ -130,7 +130,7 @@ impl Answer {
         // Each member records the end of a lease.
         let mut has_ended = false;
         entries.retain(|(_, it)| {
-            !matches!(it.event, Event::LeaseEnded(_)) || !std::mem::replace(&mut has_ended, true)
+            !matches!(it.event, TimelineEvent::LeaseEnded(_)) || !std::mem::replace(&mut has_ended, true)
         });
         entries.sort_by_key(|(_, entry)| (is_detail(&entry.event), entry.at_ms.abs_diff(subject.at_ms)));
         entries.truncate(EVIDENCE_MAX);
@@ -145,8 +145,11 @@ impl Answer {
 }
 
 /// Whether an event is left out first if there are too many.
-fn is_detail(event: &Event) -> bool {
-    matches!(event, Event::Voted { .. } | Event::Leader { .. } | Event::Disconnected { .. })
+fn is_detail(event: &TimelineEvent) -> bool {
+    matches!(
+        event,
+        TimelineEvent::Voted { .. } | TimelineEvent::Leader { .. } | TimelineEvent::Disconnected { .. }
+    )
 }
 
 /// The members that these troubles have taken down.
@@ -161,7 +164,7 @@ pub(crate) fn leader_at(incident: &Incident, at_ms: i64) -> Option<Id> {
 
 /// The answers that an incident has: about a split brain; about a lease, or else the one that has most probably
 /// mattered; and about the latest loss of a leader. The one that an operator is most likely to need comes first.
-pub fn all(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
+pub fn all(incident: &Incident, lease_id: Option<i64>) -> Vec<WhyAnswer> {
     let mut answers = of_one_cluster(incident, lease_id);
     if let Some(about_split) = split(incident) {
         answers.insert(usize::from(lease_id.is_some()), about_split);
@@ -169,7 +172,7 @@ pub fn all(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
     answers
 }
 
-fn of_one_cluster(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
+fn of_one_cluster(incident: &Incident, lease_id: Option<i64>) -> Vec<WhyAnswer> {
     let about_leader = leader(incident, incident.until_ms);
     let Some(id) = lease_id.or_else(|| latest_expiry(incident)) else { return vec![about_leader] };
     let about_lease = lease(incident, id);

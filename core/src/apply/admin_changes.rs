@@ -4,7 +4,7 @@
 
 use crate::auth::{AuthChange, Permission, PermissionKind};
 use crate::members::ConfChangeKind;
-use crate::stamp::{Client, Detail};
+use crate::stamp::{Detail, StampedClient};
 use crate::state::State;
 
 /// What a change does. It contains no password.
@@ -59,7 +59,7 @@ impl Description {
     }
 
     /// Records the change, which has been applied.
-    pub fn record(self, state: &mut State, client: &Client) {
+    pub fn record(self, state: &mut State, client: &StampedClient) {
         let revision = state.kv.current();
         state.kv.stamps.add_admin_change(revision, client, self.operation, &self.details);
     }

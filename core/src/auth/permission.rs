@@ -26,7 +26,7 @@ impl fmt::Debug for Secret {
 
 /// The authenticated user of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identity {
+pub struct UserIdentity {
     pub user: String,
     /// The auth revision in a signed token. `None`: the revision at which the request is checked.
     pub auth_revision: Option<u64>,

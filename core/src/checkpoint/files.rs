@@ -25,7 +25,7 @@ fn temporary_file(index: LogIndex) -> String {
 /// The kind of a file in the directory, by its name (without the directory).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum FileKind {
+pub enum CheckpointFileKind {
     /// A complete checkpoint of the state at `index`.
     Checkpoint { index: LogIndex },
     /// A checkpoint that is still being written, or was never finished.
@@ -35,12 +35,14 @@ pub enum FileKind {
 }
 
 /// The kind of a file with this name.
-pub fn file_kind(name: &str) -> FileKind {
+pub fn file_kind(name: &str) -> CheckpointFileKind {
     match name.split_once('.') {
         Some((stem, "ckpt")) if stem.len() == 16 => u64::from_str_radix(stem, 16)
-            .map_or(FileKind::Unknown, |index| FileKind::Checkpoint { index: LogIndex(index) }),
-        Some((_, "tmp")) => FileKind::Temporary,
-        _ => FileKind::Unknown,
+            .map_or(CheckpointFileKind::Unknown, |index| CheckpointFileKind::Checkpoint {
+                index: LogIndex(index),
+            }),
+        Some((_, "tmp")) => CheckpointFileKind::Temporary,
+        _ => CheckpointFileKind::Unknown,
     }
 }
 

@@ -25,7 +25,7 @@ const FOOTER_LEN: usize = 20;
 
 /// The member whose state this is, and the last log entry that it contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct CheckpointHeader {
     pub identity: Identity,
     pub index: LogIndex,
     pub term: Term,
@@ -33,7 +33,7 @@ pub struct Header {
 
 /// A record whose checksum is correct.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct CheckpointRecord {
     pub kind: u8,
     pub bytes: Bytes,
 }
@@ -101,15 +101,15 @@ impl fmt::Display for Fault {
 
 /// Encodes a checkpoint in chunks.
 #[derive(Debug)]
-pub struct Writer {
+pub struct CheckpointEncoder {
     index: LogIndex,
     records: u64,
     crc: u32,
 }
 
-impl Writer {
+impl CheckpointEncoder {
     /// Starts a checkpoint in `out`.
-    pub fn begin(header: &Header, out: &mut BytesMut) -> Writer {
+    pub fn begin(header: &CheckpointHeader, out: &mut BytesMut) -> CheckpointEncoder {
         let start = out.len();
         out.put_slice(MAGIC);
         out.put_u32_le(VERSION);
@@ -121,7 +121,7 @@ impl Writer {
         let crc = crc32c::crc32c(&out[start..]);
         out.put_u32_le(crc);
         assert_eq!(out.len() - start, HEADER_LEN);
-        Writer { index: header.index, records: 0, crc: crc32c::crc32c(&out[start..]) }
+        CheckpointEncoder { index: header.index, records: 0, crc: crc32c::crc32c(&out[start..]) }
     }
 
     /// Adds a record.
@@ -160,25 +160,25 @@ fn record_crc(len: u32, kind: u8, bytes: &[u8]) -> u32 {
 
 /// Decodes a checkpoint that is read in chunks of any size.
 #[derive(Debug, Default)]
-pub struct Reader {
+pub struct CheckpointDecoder {
     pending: ByteQueue,
-    header: Option<Header>,
+    header: Option<CheckpointHeader>,
     offset: u64,
     records: u64,
     crc: u32,
     is_finished: bool,
 }
 
-impl Reader {
-    pub fn new() -> Reader {
-        Reader::default()
+impl CheckpointDecoder {
+    pub fn new() -> CheckpointDecoder {
+        CheckpointDecoder::default()
     }
 
     /// Reads the next bytes of the file. `take` receives each complete record, in order.
     pub fn feed(
         &mut self,
         bytes: &[u8],
-        take: &mut dyn FnMut(Record) -> Result<(), &'static str>,
+        take: &mut dyn FnMut(CheckpointRecord) -> Result<(), &'static str>,
     ) -> Result<(), Fault> {
         self.feed_at(Bytes::copy_from_slice(bytes), &mut |record, _| take(record))
     }
@@ -187,7 +187,7 @@ impl Reader {
     pub fn feed_at(
         &mut self,
         bytes: Bytes,
-        take: &mut dyn FnMut(Record, u64) -> Result<(), &'static str>,
+        take: &mut dyn FnMut(CheckpointRecord, u64) -> Result<(), &'static str>,
     ) -> Result<(), Fault> {
         self.pending.push(bytes);
         if self.header.is_none() {
@@ -215,12 +215,12 @@ impl Reader {
     }
 
     /// The header, once it has been read and its checksum is correct.
-    pub fn header(&self) -> Option<Header> {
+    pub fn header(&self) -> Option<CheckpointHeader> {
         self.header
     }
 
     /// The header of a file that was read completely. Errors: the file is not complete.
-    pub fn finish(self) -> Result<Header, Fault> {
+    pub fn finish(self) -> Result<CheckpointHeader, Fault> {
         match self.header {
             Some(_) if self.is_finished && !self.pending.is_empty() => {
                 Err(Fault::TooLong { offset: self.offset })
@@ -230,7 +230,7 @@ impl Reader {
         }
     }
 
-    fn next_record(&mut self) -> Result<Option<Record>, Fault> {
+    fn next_record(&mut self) -> Result<Option<CheckpointRecord>, Fault> {
         let Some(mut head) = self.pending.peek(RECORD_HEADER_LEN) else { return Ok(None) };
         let len = head.get_u32_le();
         let kind = head.get_u8();
@@ -248,7 +248,7 @@ impl Reader {
         }
         self.pending.skip(record.len());
         record.advance(RECORD_HEADER_LEN);
-        Ok(Some(Record { kind, bytes: record }))
+        Ok(Some(CheckpointRecord { kind, bytes: record }))
     }
 
     fn check_footer(&self, mut footer: &[u8], offset: u64) -> Result<(), Fault> {
@@ -261,7 +261,7 @@ impl Reader {
     }
 }
 
-fn decode_header(bytes: &[u8]) -> Result<Header, Fault> {
+fn decode_header(bytes: &[u8]) -> Result<CheckpointHeader, Fault> {
     let (checked, mut crc) = bytes.split_at(HEADER_LEN - 4);
     let mut fields = checked;
     let mut magic = [0; 8];
@@ -283,5 +283,5 @@ fn decode_header(bytes: &[u8]) -> Result<Header, Fault> {
     let cluster_id = ClusterId(fields.get_u64_le());
     let member_id = MemberId(fields.get_u64_le());
     let (index, term) = (LogIndex(fields.get_u64_le()), Term(fields.get_u64_le()));
-    Ok(Header { identity: Identity { cluster_id, member_id }, index, term })
+    Ok(CheckpointHeader { identity: Identity { cluster_id, member_id }, index, term })
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::files::{Checkpoints, checkpoint_file};
-use super::{Fault, Reader};
+use super::{CheckpointDecoder, Fault};
 use crate::base::LogIndex;
 
 /// One pass over the checkpoints that are kept, newest first. It must be dropped when a new checkpoint is finished,
@@ -14,7 +14,7 @@ use crate::base::LogIndex;
 pub struct Scrub {
     /// The checkpoints that are left. The last one is being read.
     files: Vec<File>,
-    reader: Reader,
+    reader: CheckpointDecoder,
     offset: u64,
 }
 
@@ -51,7 +51,7 @@ impl Scrub {
     /// `len_of` returns the length of the file with a path, if it exists.
     pub fn new(checkpoints: &Checkpoints, len_of: impl Fn(&str) -> Option<u64>) -> Scrub {
         let files = checkpoints.indexes().map(|index| File { index, len: len_of(&checkpoint_file(index)) });
-        Scrub { files: files.collect(), reader: Reader::new(), offset: 0 }
+        Scrub { files: files.collect(), reader: CheckpointDecoder::new(), offset: 0 }
     }
 
     /// Whether all checkpoints have been checked.
@@ -70,7 +70,7 @@ impl Scrub {
         let result = self.check_chunk(file, chunk_bytes, read);
         if result.is_err() || file.len == Some(self.offset) {
             self.files.pop();
-            (self.reader, self.offset) = (Reader::new(), 0);
+            (self.reader, self.offset) = (CheckpointDecoder::new(), 0);
         }
         result.map_err(|cause| DamagedCheckpoint { index: file.index, cause })
     }

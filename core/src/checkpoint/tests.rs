@@ -1,14 +1,16 @@
 use bytes::{Bytes, BytesMut};
 
 use super::files::{Checkpoints, checkpoint_file};
-use super::format::{Fault, Header, RECORD_HEADER_LEN, Reader, Record, Writer};
+use super::format::{
+    CheckpointDecoder, CheckpointEncoder, CheckpointHeader, CheckpointRecord, Fault, RECORD_HEADER_LEN,
+};
 use super::scrub::Scrub;
 use crate::base::{ClusterId, LogIndex, MemberId, Term};
 use crate::boundary::CheckpointStep;
 use crate::disk::DiskOp;
 use crate::wal::Identity;
 
-const HEADER: Header = Header {
+const HEADER: CheckpointHeader = CheckpointHeader {
     identity: Identity { cluster_id: ClusterId(1), member_id: MemberId(2) },
     index: LogIndex(30),
     term: Term(4),
@@ -16,7 +18,7 @@ const HEADER: Header = Header {
 
 fn file() -> BytesMut {
     let mut out = BytesMut::new();
-    let mut writer = Writer::begin(&HEADER, &mut out);
+    let mut writer = CheckpointEncoder::begin(&HEADER, &mut out);
     writer.record(1, b"meta", &mut out);
     writer.record(4, b"", &mut out);
     writer.record(4, &[9; 300], &mut out);
@@ -25,8 +27,8 @@ fn file() -> BytesMut {
 }
 
 /// The records of a file that is read in chunks of `chunk_len` bytes.
-fn read(bytes: &[u8], chunk_len: usize) -> Result<(Header, Vec<Record>), Fault> {
-    let mut reader = Reader::new();
+fn read(bytes: &[u8], chunk_len: usize) -> Result<(CheckpointHeader, Vec<CheckpointRecord>), Fault> {
+    let mut reader = CheckpointDecoder::new();
     let mut records = Vec::new();
     for chunk in bytes.chunks(chunk_len) {
         reader.feed(chunk, &mut |record| {
@@ -68,7 +70,7 @@ fn every_flipped_bit_truncation_and_extension_is_detected() {
 #[test]
 fn footer_reveals_a_missing_record() {
     let mut out = BytesMut::new();
-    let mut writer = Writer::begin(&HEADER, &mut out);
+    let mut writer = CheckpointEncoder::begin(&HEADER, &mut out);
     writer.record(1, b"meta", &mut out);
     let mark = out.len();
     writer.record(4, b"lost", &mut out);

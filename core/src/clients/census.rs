@@ -23,7 +23,7 @@ const FREEING_NS: u64 = 1_000_000_000;
 
 /// A connection, or a crowd.
 #[derive(Clone, Debug, Default)]
-pub struct Client {
+pub struct CountedClient {
     /// At least one. The one that has been idle longest is the last.
     pub connections: Vec<(ConnectionId, Holding)>,
     pub held_bytes: u64,
@@ -43,7 +43,7 @@ struct Likeness {
     memory_magnitude: Option<u32>,
 }
 
-impl Client {
+impl CountedClient {
     /// Whether most of its memory is for calls that it is being served.
     fn is_being_served(&self) -> bool {
         self.passing_bytes > self.held_bytes / 2
@@ -57,7 +57,7 @@ impl Client {
 
 impl<W> Account<W> {
     /// The clients that are not being disconnected, beginning with the one that holds most.
-    pub fn clients(&mut self) -> Vec<Client> {
+    pub fn clients(&mut self) -> Vec<CountedClient> {
         let mut similar: BTreeMap<Likeness, Vec<(ConnectionId, &Record<W>)>> = BTreeMap::new();
         for (id, record) in self.connections.iter().filter(|(_, record)| record.state != State::Closed) {
             similar.entry(Likeness::of(record)).or_default().push((*id, record));
@@ -75,8 +75,8 @@ impl<W> Account<W> {
         clients
     }
 
-    fn client_of(&self, connections: &[(ConnectionId, &Record<W>)]) -> Client {
-        let mut client = Client::default();
+    fn client_of(&self, connections: &[(ConnectionId, &Record<W>)]) -> CountedClient {
+        let mut client = CountedClient::default();
         for (id, record) in connections {
             let holding = record.holding;
             let waiting_in_node = holding.in_node.waiting_count;
@@ -99,9 +99,10 @@ impl<W> Account<W> {
 
     /// The clients that could be disconnected for a response or a revision that waits in the node. A client never gives
     /// way to itself, since its next attempt would end in the same way.
-    fn rivals(&mut self) -> Vec<Client> {
+    fn rivals(&mut self) -> Vec<CountedClient> {
         let mut clients = self.clients();
-        let waits = |client: &Client| client.connections.iter().any(|(_, it)| it.in_node.waiting_count > 0);
+        let waits =
+            |client: &CountedClient| client.connections.iter().any(|(_, it)| it.in_node.waiting_count > 0);
         if clients.iter().filter(|client| waits(client)).count() == 1 {
             clients.retain(|client| !waits(client));
         }
@@ -205,7 +206,7 @@ impl<W> Account<W> {
     }
 
     /// Frees `excess_bytes`, beginning with the largest client. Those that hold at most `spared_bytes` stay.
-    fn disconnect(&mut self, mut clients: Vec<Client>, mut excess_bytes: u64, spared_bytes: u64) {
+    fn disconnect(&mut self, mut clients: Vec<CountedClient>, mut excess_bytes: u64, spared_bytes: u64) {
         clients.retain(|client| client.held_bytes > spared_bytes);
         clients.sort_by_key(|client| Reverse(client.weight()));
 

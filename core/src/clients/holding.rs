@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use super::{Kind, Need};
+use super::{HoldingKind, Need};
 use crate::base::{Instant, StreamId, WaiterId};
 
 /// For so long, HTTP/2 remembers a stream that it has reset.
@@ -108,37 +108,39 @@ impl Holding {
     pub(super) fn add(&mut self, need: Need) {
         self.count(need, u64::strict_add);
         match need.kind {
-            Kind::Request { .. } => self.received_bytes = self.received_bytes.saturating_sub(need.bytes),
-            Kind::Unsent => self.received_bytes = 0,
+            HoldingKind::Request { .. } => {
+                self.received_bytes = self.received_bytes.saturating_sub(need.bytes)
+            }
+            HoldingKind::Unsent => self.received_bytes = 0,
             _ => {}
         }
     }
 
     pub(super) fn remove(&mut self, need: Need) {
         self.count(need, u64::strict_sub);
-        if need.kind == Kind::Call {
+        if need.kind == HoldingKind::Call {
             self.received_bytes = 0;
         }
     }
 
     fn count(&mut self, Need { kind, bytes }: Need, change: impl Fn(u64, u64) -> u64) {
         let field = match kind {
-            Kind::Stream | Kind::RenewalStream => &mut self.stream_bytes,
-            Kind::Call => &mut self.call_bytes,
-            Kind::Backup => &mut self.backup_bytes,
-            Kind::Request { .. } => &mut self.request_bytes,
-            Kind::Unsent => &mut self.unsent_bytes,
-            Kind::Turn(_) => unreachable!("a turn is no memory"),
+            HoldingKind::Stream | HoldingKind::RenewalStream => &mut self.stream_bytes,
+            HoldingKind::Call => &mut self.call_bytes,
+            HoldingKind::Backup => &mut self.backup_bytes,
+            HoldingKind::Request { .. } => &mut self.request_bytes,
+            HoldingKind::Unsent => &mut self.unsent_bytes,
+            HoldingKind::Turn(_) => unreachable!("a turn is no memory"),
         };
         *field = change(*field, bytes);
 
-        if matches!(kind, Kind::Stream | Kind::RenewalStream) {
+        if matches!(kind, HoldingKind::Stream | HoldingKind::RenewalStream) {
             self.stream_count = change(self.stream_count, 1);
         }
-        if kind == Kind::RenewalStream {
+        if kind == HoldingKind::RenewalStream {
             self.renewal_count = change(self.renewal_count, 1);
         }
-        if !matches!(kind, Kind::Request { .. }) {
+        if !matches!(kind, HoldingKind::Request { .. }) {
             self.slot_count = change(self.slot_count, 1);
         }
     }

@@ -6,10 +6,10 @@ const MIB: u64 = 1 << 20;
 const MILLISECOND_NS: u64 = 1_000_000;
 const PATIENCE_NS: u64 = 7_000 * MILLISECOND_NS;
 
-const STREAM: Need = Need { kind: Kind::Stream, bytes: 15 * KIB };
-const RENEWALS: Need = Need { kind: Kind::RenewalStream, bytes: 15 * KIB };
-const CALL: Need = Need { kind: Kind::Call, bytes: 3 * KIB };
-const GET: Need = Need { kind: Kind::Turn(Lane::Get), bytes: 0 };
+const STREAM: Need = Need { kind: HoldingKind::Stream, bytes: 15 * KIB };
+const RENEWALS: Need = Need { kind: HoldingKind::RenewalStream, bytes: 15 * KIB };
+const CALL: Need = Need { kind: HoldingKind::Call, bytes: 3 * KIB };
+const GET: Need = Need { kind: HoldingKind::Turn(CallLane::Get), bytes: 0 };
 
 type Names = Account<&'static str>;
 
@@ -26,7 +26,7 @@ impl Names {
 
     /// Asks until the answer is another one than to admit.
     fn take(&mut self, id: ConnectionId, need: Need, count_max: usize) -> Vec<Grant> {
-        let admitted = |answer| if let Answer::Admit(grant) = answer { Some(grant) } else { None };
+        let admitted = |answer| if let AccountAnswer::Admit(grant) = answer { Some(grant) } else { None };
         (0..count_max).map_while(|_| admitted(self.ask(id, need))).collect()
     }
 
@@ -35,7 +35,7 @@ impl Names {
     }
 
     fn queue(&mut self, id: ConnectionId, need: Need, name: &'static str) {
-        assert_eq!(self.ask(id, need), Answer::Wait);
+        assert_eq!(self.ask(id, need), AccountAnswer::Wait);
         self.wait(id, need, name);
     }
 
@@ -56,11 +56,11 @@ impl Names {
 }
 
 fn unsent(bytes: u64) -> Need {
-    Need { kind: Kind::Unsent, bytes }
+    Need { kind: HoldingKind::Unsent, bytes }
 }
 
 fn request(bytes: u64) -> Need {
-    Need { kind: Kind::Request { earlier_bytes: 0, announced_bytes: bytes }, bytes }
+    Need { kind: HoldingKind::Request { earlier_bytes: 0, announced_bytes: bytes }, bytes }
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn largest_client_is_refused_and_then_gives_way() {
     assert_eq!(account.disconnected(), []);
     grants.extend(account.take(polite, STREAM, 50));
     assert_eq!(account.disconnected(), [leaker]);
-    assert_eq!(account.ask(leaker, CALL), Answer::Disconnect);
+    assert_eq!(account.ask(leaker, CALL), AccountAnswer::Disconnect);
 
     account.close(leaker);
     grants.into_iter().for_each(|grant| account.release(grant));
@@ -103,7 +103,7 @@ fn client_is_disconnected_only_once_it_has_stopped_reading() {
     let mut account = limited();
     let [reader, idle] = [(); 2].map(|()| account.connect());
     let _held = [account.take_one(reader, unsent(10 * MIB)), account.take_one(idle, STREAM)];
-    assert_eq!(account.ask(reader, CALL), Answer::Refuse(Shortage::Calls));
+    assert_eq!(account.ask(reader, CALL), AccountAnswer::Refuse(Shortage::Calls));
 
     for _ in 0..10 {
         account.on_sent(reader);
@@ -181,7 +181,7 @@ fn flood_of_large_requests_leaves_room_for_a_smaller_one() {
     assert!((5..8).contains(&held.len()), "{}", held.len());
 
     let modest = account.connect();
-    assert_eq!(account.ask(flooding[0], request(100_000)), Answer::Refuse(Shortage::LargeRequests));
+    assert_eq!(account.ask(flooding[0], request(100_000)), AccountAnswer::Refuse(Shortage::LargeRequests));
     let _fits = account.take_one(modest, request(100_000));
 }
 
@@ -333,7 +333,7 @@ fn many_modest_writers_take_turns_when_their_room_is_full() {
 
     let mut running = running.into_iter();
     running.by_ref().take(5).for_each(|grant| account.release(grant));
-    assert_eq!(account.ask(writers[0], put), Answer::Wait, "it has had its turn");
+    assert_eq!(account.ask(writers[0], put), AccountAnswer::Wait, "it has had its turn");
     running.for_each(|grant| account.release(grant));
     assert_eq!(account.take_decisions().len(), 16);
 }

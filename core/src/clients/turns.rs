@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Account, ConnectionId, Decision, Grant, Kind, Need, Record, Shortage, State};
+use super::{Account, ConnectionId, Decision, Grant, HoldingKind, Need, Record, Shortage, State};
 use crate::base::Instant;
 use crate::request::{Compare, CompareUnion, Request, RequestOp, TxnRequest};
 use crate::txn::is_read_only;
@@ -36,11 +36,11 @@ const LONGEST_WRITE_NS: u64 = 64 * MILLISECOND_NS;
 /// that pass the window. The fourth is for the last large write, which may exceed its part.
 const WRITE_ROOM_PARTS: u64 = 4;
 
-const LANES: [Lane; 4] = [Lane::Get, Lane::List, Lane::SmallWrite, Lane::LargeWrite];
+const LANES: [CallLane; 4] = [CallLane::Get, CallLane::List, CallLane::SmallWrite, CallLane::LargeWrite];
 
 /// The calls of a connection that keep their order while they wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub enum CallLane {
     /// Reads of single keys, and the rare requests of operators.
     Get,
     List,
@@ -103,7 +103,7 @@ impl<W> Default for Queues<W> {
 }
 
 impl<W> Queues<W> {
-    pub fn has_waiting(&self, lane: Lane) -> bool {
+    pub fn has_waiting(&self, lane: CallLane) -> bool {
         !self.0[lane as usize].waiting.is_empty()
     }
 
@@ -125,7 +125,7 @@ impl Turns {
         self.write_room_bytes.unwrap_or(u64::MAX) / WRITE_ROOM_PARTS
     }
 
-    pub fn begin<W>(&mut self, queues: &mut Queues<W>, lane: Lane, bytes: u64) {
+    pub fn begin<W>(&mut self, queues: &mut Queues<W>, lane: CallLane, bytes: u64) {
         self.running_count += 1;
         let window = &mut self.windows[lane as usize];
         window.new_bytes += bytes;
@@ -146,21 +146,21 @@ impl Turns {
 impl<W> Account<W> {
     /// What a request has to ask for before it goes to the node.
     pub fn turn_of(&self, request: &Request) -> Need {
-        let reading = |lane| Need { kind: Kind::Turn(lane), bytes: 0 };
+        let reading = |lane| Need { kind: HoldingKind::Turn(lane), bytes: 0 };
         let bytes = match request {
             Request::Range(range) if !range.range_end.is_empty() && range.limit != 1 => {
-                return reading(Lane::List);
+                return reading(CallLane::List);
             }
-            Request::Txn(txn) if is_read_only(txn) => return reading(Lane::List),
+            Request::Txn(txn) if is_read_only(txn) => return reading(CallLane::List),
             Request::Txn(txn) => txn_bytes(txn),
             Request::Put(put) => operation_bytes(&put.key, &put.value),
             Request::DeleteRange(delete) => operation_bytes(&delete.key, &delete.range_end),
             Request::LeaseGrant(_) | Request::LeaseRevoke { .. } => operation_bytes(&[], &[]),
-            _ => return reading(Lane::Get),
+            _ => return reading(CallLane::Get),
         };
 
-        let lane = if bytes <= self.scale.small_bytes { Lane::SmallWrite } else { Lane::LargeWrite };
-        Need { kind: Kind::Turn(lane), bytes }
+        let lane = if bytes <= self.scale.small_bytes { CallLane::SmallWrite } else { CallLane::LargeWrite };
+        Need { kind: HoldingKind::Turn(lane), bytes }
     }
 
     /// Passes on `Node::write_room_bytes`.
@@ -170,7 +170,7 @@ impl<W> Account<W> {
 
     /// Queues a call that has got `Answer::Wait`. It gets a `Decision`, unless its connection is closed before.
     pub fn wait(&mut self, id: ConnectionId, need: Need, waiter: W) {
-        let Kind::Turn(lane) = need.kind else { unreachable!("only turns wait") };
+        let HoldingKind::Turn(lane) = need.kind else { unreachable!("only turns wait") };
         let record = self.connections.get_mut(&id).expect("it has just asked");
         let queue = &mut record.queues.0[lane as usize];
         if queue.waiting.is_empty() {
@@ -181,10 +181,10 @@ impl<W> Account<W> {
         self.turns.lacks_room |= !self.has_room_for_modest_writers();
     }
 
-    pub(super) fn may_run(&self, record: &Record<W>, lane: Lane, bytes: u64) -> bool {
+    pub(super) fn may_run(&self, record: &Record<W>, lane: CallLane, bytes: u64) -> bool {
         let queue = &record.queues.0[lane as usize];
         let is_modest_writer =
-            lane == Lane::SmallWrite && queue.running_bytes + bytes <= self.scale.small_bytes;
+            lane == CallLane::SmallWrite && queue.running_bytes + bytes <= self.scale.small_bytes;
         let has_window =
             self.is_window_open(lane) || (is_modest_writer && self.has_room_for_modest_writers());
 
@@ -194,7 +194,7 @@ impl<W> Account<W> {
         has_window && !has_unread && (queue.running_count < FREE_CALLS || self.has_room_for_calls())
     }
 
-    fn is_window_open(&self, lane: Lane) -> bool {
+    fn is_window_open(&self, lane: CallLane) -> bool {
         let window = &self.turns.windows[lane as usize];
         let write_ns = self.turns.write_ns.unwrap_or(0).clamp(MILLISECOND_NS, LONGEST_WRITE_NS);
         let window_bytes_max = self.scale.window_bytes * write_ns / MILLISECOND_NS;
@@ -205,14 +205,14 @@ impl<W> Account<W> {
     /// Whether a modest writer may pass the window. That needs room for all the connections that wait, or those that
     /// come later could keep them waiting for ever.
     fn has_room_for_modest_writers(&self) -> bool {
-        let lane = Lane::SmallWrite as usize;
+        let lane = CallLane::SmallWrite as usize;
         let waiting_bytes = self.turns.rings[lane].len() as u64 * self.scale.small_bytes;
         self.turns.windows[lane].open_bytes + waiting_bytes <= 2 * self.turns.room_part_bytes()
     }
 
     /// Like `release`, for a call that has succeeded after this time in the node.
     pub fn release_served(&mut self, grant: Grant, took_ns: u64) {
-        if matches!(grant.need.kind, Kind::Turn(Lane::SmallWrite | Lane::LargeWrite)) {
+        if matches!(grant.need.kind, HoldingKind::Turn(CallLane::SmallWrite | CallLane::LargeWrite)) {
             // A longer window makes writes slower, so only a write that has met no other may lengthen it. One such
             // write may have met an election.
             let known_ns = self.turns.write_ns.unwrap_or(took_ns);
@@ -229,7 +229,7 @@ impl<W> Account<W> {
             && count * COPIES_PER_CALL * self.scale.small_bytes <= self.free_bytes()
     }
 
-    pub(super) fn end_turn(&mut self, id: ConnectionId, lane: Lane, bytes: u64, round: u64) {
+    pub(super) fn end_turn(&mut self, id: ConnectionId, lane: CallLane, bytes: u64, round: u64) {
         self.turns.running_count -= 1;
         let window = &mut self.turns.windows[lane as usize];
         window.open_bytes -= bytes;
@@ -269,19 +269,19 @@ impl<W> Account<W> {
             }
             while self.admit_first(id, lane) {}
 
-            if lane == Lane::SmallWrite {
+            if lane == CallLane::SmallWrite {
                 self.turns.lacks_room = !self.has_room_for_modest_writers();
             }
         }
     }
 
-    fn has_turn_to_give(&self, lane: Lane) -> bool {
-        let awaits_room = lane == Lane::SmallWrite && self.turns.lacks_room;
+    fn has_turn_to_give(&self, lane: CallLane) -> bool {
+        let awaits_room = lane == CallLane::SmallWrite && self.turns.lacks_room;
         self.is_window_open(lane) || (awaits_room && self.has_room_for_modest_writers())
     }
 
     /// Returns whether the first waiting call of a connection could run.
-    fn admit_first(&mut self, id: ConnectionId, lane: Lane) -> bool {
+    fn admit_first(&mut self, id: ConnectionId, lane: CallLane) -> bool {
         let Some(record) = self.connections.get(&id).filter(|record| record.state != State::Closed) else {
             return false;
         };
@@ -300,7 +300,7 @@ impl<W> Account<W> {
             ring.remove(position);
         }
 
-        let grant = self.grant(id, Need { kind: Kind::Turn(lane), bytes });
+        let grant = self.grant(id, Need { kind: HoldingKind::Turn(lane), bytes });
         self.decisions.push(Decision::Admit(waiter, grant));
         true
     }

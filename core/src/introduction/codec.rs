@@ -6,7 +6,7 @@ use super::{Introduction, Recollection, Runs};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::encoded::Encoded;
-use crate::ledger::{Cause, Sighting};
+use crate::ledger::{DoubtCause, Sighting};
 use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
 use crate::seen::{HistoryId, RequestId};
@@ -29,7 +29,7 @@ impl Introduction {
         encode_position(e, self.last);
         encode_position(e, self.committed);
         encode_numbers(e, self.voters.iter().map(|voter| voter.0));
-        Cause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
+        DoubtCause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
         e.bool(self.is_warned).bool(self.is_unused_founder);
 
         let Recollection { published, sighting, acknowledged, is_removed, diverged_run, duplicate_run } =
@@ -85,7 +85,7 @@ impl Introduction {
             voters: decode_list(d, |d| d.u64().map(MemberId))?,
             applied: LogIndex(d.u64()?),
             has_leader: d.bool()?,
-            doubt: Cause::decode(d)?,
+            doubt: DoubtCause::decode(d)?,
             is_warned: d.bool()?,
             is_unused_founder: d.bool()?,
             of_receiver: Recollection {

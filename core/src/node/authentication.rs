@@ -13,7 +13,7 @@ use crate::holdings::Holdings;
 use crate::peer::Caller;
 use crate::permit;
 use crate::read::{Read, ReadResult};
-use crate::request::{AuthRequest, Credentials, Identity, RangeRequest, Request, Response, Secret};
+use crate::request::{AuthRequest, Credentials, RangeRequest, Request, Response, Secret, UserIdentity};
 use crate::state::State;
 use crate::status::Status;
 
@@ -100,7 +100,7 @@ impl Authentication {
         now: Instant,
         credentials: &Credentials,
         auth: &Auth,
-    ) -> Result<Option<Identity>, Status> {
+    ) -> Result<Option<UserIdentity>, Status> {
         match credentials {
             _ if !auth.is_enabled() => Ok(None),
             Credentials::Token(token) => identity_of_token(self.tokens.user_of(token, now)),
@@ -270,7 +270,7 @@ impl Authentication {
             self.end_login(turn, job, Err(Status::AuthFailed));
             return None;
         }
-        let identity = Identity { user: String::new(), auth_revision: Some(login.checked_revision) };
+        let identity = UserIdentity { user: String::new(), auth_revision: Some(login.checked_revision) };
         let user = login.name.clone();
         let token_prefix = token_prefix(entropy);
         let action = Action::Authenticate { user, token_prefix };
@@ -337,19 +337,19 @@ fn missing_entry(token: &Secret, state: &State) -> Option<LogIndex> {
     Some(LogIndex(index)).filter(|index| *index > state.applied)
 }
 
-fn identity_of_token(user: Option<&str>) -> Result<Option<Identity>, Status> {
+fn identity_of_token(user: Option<&str>) -> Result<Option<UserIdentity>, Status> {
     let user = user.ok_or(Status::InvalidAuthToken)?;
-    Ok(Some(Identity { user: user.to_owned(), auth_revision: None }))
+    Ok(Some(UserIdentity { user: user.to_owned(), auth_revision: None }))
 }
 
 /// The user that a certificate or a signed token names.
-fn named_identity(credentials: &Credentials) -> Option<Identity> {
+fn named_identity(credentials: &Credentials) -> Option<UserIdentity> {
     let (user, auth_revision) = match credentials {
         Credentials::Certificate(user) => (user, None),
         Credentials::Signed { user, auth_revision } => (user, Some(*auth_revision)),
         Credentials::None | Credentials::Token(_) => return None,
     };
-    Some(Identity { user: user.clone(), auth_revision })
+    Some(UserIdentity { user: user.clone(), auth_revision })
 }
 
 /// The user of a request while auth is off here. Auth may be on where the request takes effect.
@@ -357,7 +357,7 @@ pub(super) fn presumed_identity(
     credentials: &Credentials,
     admitted: &Admitted,
     auth: &Auth,
-) -> Option<Identity> {
+) -> Option<UserIdentity> {
     // If the user is added later, the entry is refused for its auth revision. So its name would only lengthen the
     // entries of clusters that have certificates and no users.
     let is_unknown = matches!(credentials, Credentials::Certificate(user) if !auth.has_user(user));

@@ -5,7 +5,7 @@ use super::pending::{Event, PendingInput};
 use super::proposals::{ClientCommand, Proposer};
 use super::{Node, Turn, View};
 use crate::admit::Admitted;
-use crate::auth::Identity;
+use crate::auth::UserIdentity;
 use crate::base::{Instant, StreamId, WaiterId};
 use crate::boundary::{Effect, Input, StreamOp};
 use crate::peer::Caller;
@@ -121,7 +121,7 @@ impl Node {
         turn: &Turn<'_>,
         credentials: &Credentials,
         request: Request,
-    ) -> Result<(Admitted, Option<Identity>), Refusal> {
+    ) -> Result<(Admitted, Option<UserIdentity>), Refusal> {
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         let (admitted, identity) = match self.requests.admit(turn, view, credentials, request) {
             Ok(admitted) => admitted,

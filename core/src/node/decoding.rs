@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use crate::auth::Auth;
-use crate::checkpoint::{Fault, Header, Reader, Record};
+use crate::checkpoint::{CheckpointDecoder, CheckpointHeader, CheckpointRecord, Fault};
 use crate::snapshot::{LeaseKeyLoader, StateDecoder};
 use crate::state::{STATE_IS_NEWER, State};
 
 /// The stages of a state.
 pub(super) enum Decoding {
-    Reading(Box<(Reader, StateDecoder)>),
+    Reading(Box<(CheckpointDecoder, StateDecoder)>),
     Attaching(Box<LeaseKeyLoader>),
     Complete(Box<State>),
     /// The state was taken, or its file is invalid.
@@ -18,14 +18,15 @@ pub(super) enum Decoding {
 
 impl Decoding {
     pub fn new(decoder: StateDecoder) -> Decoding {
-        Decoding::Reading(Box::new((Reader::new(), decoder)))
+        Decoding::Reading(Box::new((CheckpointDecoder::new(), decoder)))
     }
 
     /// Adds the next chunk. Errors: it is not part of a checkpoint.
     pub fn feed(&mut self, bytes: &Bytes) -> Result<(), &'static str> {
         let Decoding::Reading(reading) = self else { return Err("chunks after the last one") };
         let (reader, decoder) = &mut **reading;
-        let mut restore = |record: Record, _| decoder.record(record.kind, record.bytes).map_err(|e| e.0);
+        let mut restore =
+            |record: CheckpointRecord, _| decoder.record(record.kind, record.bytes).map_err(|e| e.0);
         reader.feed_at(bytes.clone(), &mut restore).map_err(|fault| match fault {
             Fault::Content { what: STATE_IS_NEWER, .. } => STATE_IS_NEWER,
             _ => "a chunk is damaged",
@@ -33,7 +34,7 @@ impl Decoding {
     }
 
     /// Returns the header after the last chunk. Errors: the file is not complete.
-    pub fn end_file(&mut self) -> Result<Header, &'static str> {
+    pub fn end_file(&mut self) -> Result<CheckpointHeader, &'static str> {
         let Decoding::Reading(reading) = std::mem::replace(self, Decoding::Ended) else {
             unreachable!("the last chunk has just been added")
         };

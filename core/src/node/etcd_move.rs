@@ -15,7 +15,7 @@ use crate::base::{Instant, MemberId};
 use crate::boundary::EtcdDifference;
 use crate::command::Action;
 use crate::read::{Query, check_permission};
-use crate::request::Identity;
+use crate::request::UserIdentity;
 use crate::status::Status;
 
 /// The error for requests that only etcd's members serve until the takeover.
@@ -43,7 +43,7 @@ impl EtcdMove {
         now: Instant,
         view: &View<'_>,
         admitted: &Admitted,
-        identity: Option<&Identity>,
+        identity: Option<&UserIdentity>,
     ) -> Result<(), Status> {
         if self.difference == Some(EtcdDifference::Data) && !is_for_diagnosis(admitted) {
             return Err(USE_ANOTHER_MEMBER);

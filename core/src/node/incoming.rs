@@ -20,7 +20,7 @@ use super::transfer::ALREADY_APPLIED;
 use super::{Config, Turn};
 use crate::base::{LogIndex, MemberId};
 use crate::boundary::{CheckpointStep, Effect, Halt, Note};
-use crate::checkpoint::Header;
+use crate::checkpoint::CheckpointHeader;
 use crate::conf::conf_state;
 use crate::disk::round_up;
 use crate::memory::MemoryAccount;
@@ -128,7 +128,12 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    fn check(&self, header: &Header, announcement: &Message, identity: Identity) -> Result<(), &'static str> {
+    fn check(
+        &self,
+        header: &CheckpointHeader,
+        announcement: &Message,
+        identity: Identity,
+    ) -> Result<(), &'static str> {
         let metadata = announcement.get_snapshot().get_metadata();
         if header.identity != identity || header.index != self.index {
             return Err("a state of another member or of another log index");

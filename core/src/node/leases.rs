@@ -8,7 +8,7 @@ use crate::boundary::Note;
 use crate::command::Action;
 use crate::lease::Leases;
 use crate::read::{ReadContext, may_renew};
-use crate::request::Identity;
+use crate::request::UserIdentity;
 
 impl Leadership {
     /// Updates the deadlines after an applied entry. `counter`: the number of its proposal.
@@ -23,7 +23,7 @@ impl Leadership {
 
     /// Moves the deadlines for the renewals that have arrived since the previous turn. Their responses wait for a
     /// quorum, but neither that wait nor a long turn may cost a client its lease.
-    pub fn on_renewals(&mut self, renewals: &[(LeaseId, Option<Identity>)], ctx: &ReadContext<'_>) {
+    pub fn on_renewals(&mut self, renewals: &[(LeaseId, Option<UserIdentity>)], ctx: &ReadContext<'_>) {
         let since = std::mem::replace(&mut self.renewed_at, ctx.now);
         for (id, _) in renewals.iter().filter(|(id, identity)| may_renew(*id, identity.as_ref(), ctx)) {
             self.deadlines.on_renewal_arrived(*id, since, ctx.now, &ctx.state.leases);

@@ -6,7 +6,7 @@ use super::Node;
 use super::memory::Refusal;
 use super::promises::{Promise, Promises};
 use crate::admit::Admitted;
-use crate::auth::Identity;
+use crate::auth::UserIdentity;
 use crate::base::Instant;
 use crate::command::Action;
 use crate::mvcc::{self, GroupSizes, Mvcc};
@@ -45,7 +45,7 @@ impl Node {
         &mut self,
         now: Instant,
         admitted: &Admitted,
-        identity: Option<&Identity>,
+        identity: Option<&UserIdentity>,
     ) -> Result<(), Refusal> {
         let state = &self.machine.state;
         let (Some(sizes), Admitted::Propose { action, .. }) = (state.kv.group_sizes(), admitted) else {

@@ -28,7 +28,7 @@ use crate::holdings::Holdings;
 use crate::members::Members;
 use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::Consensus;
-use crate::request::Identity;
+use crate::request::UserIdentity;
 use crate::seen::AppliedRequests;
 use crate::stamp::ClientAddress;
 use crate::state::State;
@@ -89,7 +89,7 @@ enum Offer {
 
 /// Who has asked for a change.
 pub(super) struct Proposer {
-    pub identity: Option<Identity>,
+    pub identity: Option<UserIdentity>,
     pub address: Option<ClientAddress>,
 }
 
@@ -229,7 +229,7 @@ impl Proposals {
     }
 
     /// The header of a client's command: its user, and the auth revision at which that user was authenticated.
-    fn next_header(&mut self, identity: Option<&Identity>, auth: &Auth) -> CommandHeader {
+    fn next_header(&mut self, identity: Option<&UserIdentity>, auth: &Auth) -> CommandHeader {
         let principal = auth.principal(identity);
         let user = principal.user.to_owned();
         let auth_revision = principal.auth_revision;

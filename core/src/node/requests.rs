@@ -18,7 +18,7 @@ use crate::lease::Deadlines;
 use crate::peer::{Caller, DataHash};
 use crate::raft::Consensus;
 use crate::read::{Query, Read, ReadResult, Reads};
-use crate::request::{Alarm, Credentials, Identity, Request, Response};
+use crate::request::{Alarm, Credentials, Request, Response, UserIdentity};
 use crate::state::State;
 use crate::status::Status;
 use crate::txn::Ranges;
@@ -39,7 +39,7 @@ pub(super) struct Requests {
     /// Results for the corruption checks, which take them on the next tick.
     pub hash_results: Vec<HashResult>,
     /// The renewals that have arrived in this turn, with their users.
-    pub renewals: Vec<(LeaseId, Option<Identity>)>,
+    pub renewals: Vec<(LeaseId, Option<UserIdentity>)>,
     /// Chooses the ids of new leases.
     rng: ChaCha8Rng,
 }
@@ -146,7 +146,7 @@ impl Requests {
         view: &View<'_>,
         credentials: &Credentials,
         request: Request,
-    ) -> Result<(Admitted, Option<Identity>), Status> {
+    ) -> Result<(Admitted, Option<UserIdentity>), Status> {
         let is_compared_with_etcd = matches!(request, Request::HashKv { .. }) && view.state.follows_etcd();
         if view.is_learner() && !request.is_served_by_learner() && !is_compared_with_etcd {
             return Err(Status::NotSupportedForLearner);

@@ -11,7 +11,7 @@ use crate::introduction::{Introduction, Objection};
 use crate::members::Member;
 use crate::recover::Loss;
 use crate::request::Concern;
-use crate::trust::{MajorityRuns, Own, Report, Trust};
+use crate::trust::{HostReport, MajorityRuns, Own, Trust};
 use crate::verdict::{Grounds, Reason, Verdict};
 
 impl Node {
@@ -23,7 +23,7 @@ impl Node {
 
     /// Before the first turn: [`Verdict::SetAside`] if the member's own history has removed it. Only a program whose
     /// hosts join again by themselves needs this. `reports` has one for each other host.
-    pub fn verdict_before_start(&self, reports: &[Report]) -> Verdict {
+    pub fn verdict_before_start(&self, reports: &[HostReport]) -> Verdict {
         self.trust.verdict_before_start(self.own(), reports)
     }
 

@@ -50,12 +50,12 @@ fn random_message(rng: &mut ChaCha8Rng) -> PeerMessage {
             commands: vec![Proposal::Command(random_bytes(rng)), Proposal::Conf(random_bytes(rng))],
         },
         2 => {
-            let signed = Identity { user: "u".into(), auth_revision: Some(number | 1) };
+            let signed = UserIdentity { user: "u".into(), auth_revision: Some(number | 1) };
             let requests = [
                 PeerRequest::ReadIndex,
                 PeerRequest::KeepAlive { id, identity: Some(signed) },
                 PeerRequest::TimeToLive { id, keys, identity: None },
-                PeerRequest::Promote { id: MemberId(rng.random()), identity: Some(Identity::default()) },
+                PeerRequest::Promote { id: MemberId(rng.random()), identity: Some(UserIdentity::default()) },
             ];
             let hashes =
                 [PeerRequest::DataHash { revision: id.0 }, PeerRequest::CompactionHash { revision: id.0 }];

@@ -5,7 +5,7 @@ use crate::auth::{Principal, Right};
 use crate::base::LeaseId;
 use crate::changes::ChangesQuery;
 use crate::permit;
-use crate::request::{AuthResponse, Header, Identity, RangeRequest, Response};
+use crate::request::{AuthResponse, Header, RangeRequest, Response, UserIdentity};
 use crate::state::State;
 use crate::status::Status;
 
@@ -37,7 +37,11 @@ impl Query {
 }
 
 /// Checks permissions in the state on which the query is executed.
-pub(crate) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContext<'_>) -> Result<(), Status> {
+pub(crate) fn check(
+    query: &Query,
+    identity: Option<&UserIdentity>,
+    ctx: &ReadContext<'_>,
+) -> Result<(), Status> {
     let State { auth, leases, .. } = ctx.state;
     let principal = auth.principal(identity);
     match query {
@@ -79,7 +83,7 @@ pub(crate) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContex
 }
 
 /// Whether this user may renew the lease.
-pub(crate) fn may_renew(id: LeaseId, identity: Option<&Identity>, ctx: &ReadContext<'_>) -> bool {
+pub(crate) fn may_renew(id: LeaseId, identity: Option<&UserIdentity>, ctx: &ReadContext<'_>) -> bool {
     check(&Query::KeepAlive(id), identity, ctx).is_ok()
 }
 

@@ -13,7 +13,7 @@ use crate::lease::{Deadlines, Renewal};
 use crate::mvcc::{CompactionHash, HashRun};
 use crate::peer::Caller;
 use crate::range::{RangeRun, read_revision};
-use crate::request::{Alarm, Header, Identity, Response};
+use crate::request::{Alarm, Header, Response, UserIdentity};
 use crate::sizes::Sizes;
 use crate::state::State;
 use crate::status::Status;
@@ -74,7 +74,7 @@ enum Run {
 /// Lists the keys of a lease, while others may be attached.
 struct KeysRun {
     id: LeaseId,
-    identity: Option<Identity>,
+    identity: Option<UserIdentity>,
     after: Option<Key>,
     keys: Vec<Bytes>,
     /// The memory of all keys that have been listed.

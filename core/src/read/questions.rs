@@ -6,7 +6,7 @@ use super::Read;
 use crate::base::{Instant, MemberId};
 use crate::holdings::Holdings;
 use crate::peer::{Caller, PeerRequest};
-use crate::request::Identity;
+use crate::request::UserIdentity;
 use crate::stamp::ClientAddress;
 
 /// Ticks after which a request without a response is repeated.
@@ -51,7 +51,7 @@ pub enum Question {
 #[derive(Clone, Debug)]
 pub struct Promotion {
     pub caller: Caller,
-    pub identity: Option<Identity>,
+    pub identity: Option<UserIdentity>,
     pub address: Option<ClientAddress>,
     pub id: MemberId,
     pub deadline: Instant,

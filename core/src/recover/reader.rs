@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::catch_up::CatchUp;
 use super::{Files, Listed, RecoverError, Source};
-use crate::checkpoint::{self, Fault, Header, Reader};
+use crate::checkpoint::{self, CheckpointDecoder, CheckpointHeader, Fault};
 use crate::snapshot::StateDecoder;
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::{self, Replay, Replayed};
@@ -18,7 +18,7 @@ pub(super) struct FileReader<'a, S> {
 }
 
 /// A checkpoint, or why it is damaged.
-type Checkpoint = Result<(Header, State), Fault>;
+type Checkpoint = Result<(CheckpointHeader, State), Fault>;
 
 impl<S: Source> FileReader<'_, S> {
     /// Builds the state from a checkpoint. `version_max`: the newest supported state version.
@@ -113,13 +113,13 @@ fn unreadable<E>(file: &Listed) -> impl FnOnce(E) -> RecoverError<E> {
 
 /// A part of a checkpoint file: its valid records with their offsets, and what follows them. `Ok(None)`: the next part.
 struct Parsed {
-    records: Vec<(u64, checkpoint::Record)>,
-    then: Result<Option<Header>, Fault>,
+    records: Vec<(u64, checkpoint::CheckpointRecord)>,
+    then: Result<Option<CheckpointHeader>, Fault>,
 }
 
 /// Returns a function that parses the chunks of a checkpoint file, and `None` after the last one.
 fn checkpoint_parser() -> impl FnMut(Option<Bytes>) -> Parsed + Send + 'static {
-    let mut reader = Reader::new();
+    let mut reader = CheckpointDecoder::new();
     move |chunk| {
         let mut records = Vec::new();
         let then = match chunk {

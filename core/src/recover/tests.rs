@@ -95,7 +95,7 @@ fn incomplete_write_at_the_end_of_the_log_is_reported() {
     bytes[data] = 8;
     let found =
         disk.recover().expect("the damaged append was not acknowledged").found.expect("there is a log");
-    assert_eq!(found.dropped(), Some(&Dropped { file, offset: 4096, lsn: Lsn(1) }));
+    assert_eq!(found.dropped(), Some(&DroppedFrame { file, offset: 4096, lsn: Lsn(1) }));
     assert!(found.is_bare());
 }
 

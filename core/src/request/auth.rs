@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoded;
 
-pub use crate::auth::{Identity, Permission, PermissionKind, Secret};
+pub use crate::auth::{Permission, PermissionKind, Secret, UserIdentity};
 
 /// The credentials that the connection or the metadata of a request contains. Ignored while auth is off. If there are
 /// several, the program passes a token rather than a certificate.

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use super::author::{NAME_BYTES_MAX, SHORTENED, put_text, take_name, take_text};
 use super::clock::Reading;
-use super::{Author, Cause, Client, LogClock, Stamp};
+use super::{Author, Cause, LogClock, Stamp, StampedClient};
 use crate::base::Revision;
 use crate::codec::{DecodeError, Decoder, Encoder, put_short, take_short};
 use crate::footprint::block_bytes;
@@ -86,7 +86,7 @@ impl Administration {
         &mut self,
         revision: Revision,
         Reading { era, unix_ms }: Reading,
-        client: &Client,
+        client: &StampedClient,
         operation: &str,
         details: &[Detail],
     ) {
@@ -149,7 +149,7 @@ fn decode_moment(bytes: &mut &[u8]) -> Result<(Revision, Reading), DecodeError> 
 fn decode_change(mut bytes: &[u8], clock: &LogClock) -> Result<AdminChange, DecodeError> {
     let bytes = &mut bytes;
     let (revision, reading) = decode_moment(bytes)?;
-    let author = Author { cause: Cause::Request, client: Client::decode(bytes)? };
+    let author = Author { cause: Cause::Request, client: StampedClient::decode(bytes)? };
     let operation = take_name(bytes)?.to_owned();
 
     let mut details = Vec::new();

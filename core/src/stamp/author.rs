@@ -29,7 +29,7 @@ pub enum ClientAddress {
 /// The sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Client {
+pub struct StampedClient {
     /// Empty if it was no user.
     pub user: String,
     pub address: Option<ClientAddress>,
@@ -49,7 +49,7 @@ pub enum Cause {
 pub struct Author {
     pub cause: Cause,
     /// For an expiry, the holder of the lease: the client that has requested it.
-    pub client: Client,
+    pub client: StampedClient,
 }
 
 /// Numbers on disk. They are never reused.
@@ -60,9 +60,9 @@ mod kind {
     pub const IPV6: u8 = 3;
 }
 
-impl Client {
-    pub fn new(user: String, address: Option<ClientAddress>) -> Client {
-        Client { user: shortened(user), address }
+impl StampedClient {
+    pub fn new(user: String, address: Option<ClientAddress>) -> StampedClient {
+        StampedClient { user: shortened(user), address }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -70,14 +70,14 @@ impl Client {
         ClientAddress::encode(self.address, bytes);
     }
 
-    pub(crate) fn decode(bytes: &mut &[u8]) -> Result<Client, DecodeError> {
+    pub(crate) fn decode(bytes: &mut &[u8]) -> Result<StampedClient, DecodeError> {
         let user = take_name(bytes)?.to_owned();
-        Ok(Client { user, address: ClientAddress::decode(bytes)? })
+        Ok(StampedClient { user, address: ClientAddress::decode(bytes)? })
     }
 }
 
 impl Author {
-    pub fn new(cause: Cause, client: Client) -> Author {
+    pub fn new(cause: Cause, client: StampedClient) -> Author {
         Author { cause, client }
     }
 }

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use super::author::{put_text, take_name};
-use super::{Author, Cause, Client, ClientAddress};
+use super::{Author, Cause, ClientAddress, StampedClient};
 use crate::base::{LeaseId, Revision};
 use crate::codec::{DecodeError, put_short, take, take_short};
 
@@ -110,7 +110,7 @@ impl BlockWriter {
         }
     }
 
-    fn begin_row(&mut self, cause: u8, Client { user, address }: &Client, flags: u64) {
+    fn begin_row(&mut self, cause: u8, StampedClient { user, address }: &StampedClient, flags: u64) {
         let known = self.sources.iter().position(|source| {
             let is_same_user = source.user.len() == user.len()
                 && (user.is_empty() || self.bytes[source.user.clone()] == *user.as_bytes());
@@ -193,7 +193,7 @@ impl<'a> BlockReader<'a> {
             _ => Cause::Expiry(self.lease),
         };
 
-        let client = Client { user: user.to_owned(), address: host.map(|host| host.with_port(port)) };
+        let client = StampedClient { user: user.to_owned(), address: host.map(|host| host.with_port(port)) };
         Row { revision, unix_ms, author: Author { cause, client } }
     }
 }

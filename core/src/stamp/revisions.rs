@@ -228,11 +228,11 @@ mod tests {
 
     use super::*;
     use crate::base::LeaseId;
-    use crate::stamp::{Cause, Client, ClientAddress};
+    use crate::stamp::{Cause, ClientAddress, StampedClient};
 
     fn author(user: &str, address: &str) -> Author {
         let address = address.parse().ok().map(ClientAddress::Tcp);
-        Author::new(Cause::Request, Client::new(user.to_owned(), address))
+        Author::new(Cause::Request, StampedClient::new(user.to_owned(), address))
     }
 
     fn random_author(rng: &mut ChaCha8Rng) -> Author {

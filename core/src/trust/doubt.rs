@@ -17,7 +17,7 @@ use crate::base::{LogIndex, MemberId, Term};
 use crate::boundary::{Effect, Note};
 use crate::conf::ConfCommand;
 use crate::introduction::Introduction;
-use crate::ledger::{Cause, Doubt};
+use crate::ledger::{Doubt, DoubtCause};
 use crate::raft::{Position, Restraint};
 use crate::verdict::{Awaited, Grounds, NextStep, Reason, Remedy, Verdict};
 use crate::wal::frame::boot_record_of;
@@ -42,7 +42,7 @@ pub(super) enum Recovery {
 }
 
 impl Trust {
-    pub(super) fn begin_doubt(&mut self, cause: Cause) {
+    pub(super) fn begin_doubt(&mut self, cause: DoubtCause) {
         if self.ledger.current.cause() < Some(cause) {
             let id = self.settings.run;
             self.ledger.current.doubt = Some(Doubt { cause, id, explanation: String::new() });
@@ -60,7 +60,7 @@ impl Trust {
         let is_behind =
             lacks_run || mine.is_behind_recollection_of(other) || self.is_overtaken_by(own, other);
         if is_behind && !self.has_caught_up(own) {
-            self.begin_doubt(Cause::OlderLog);
+            self.begin_doubt(DoubtCause::OlderLog);
         }
     }
 
@@ -69,8 +69,8 @@ impl Trust {
     /// an operator, can give the entry up. This member may well be intact, so the doubt ends if a voter has the entry.
     pub(super) fn review_missing_commit(&mut self, own: Own<'_>, review: &mut Review) {
         if self.lacks_commit_with_majority(own) {
-            self.begin_doubt(Cause::MissingCommit);
-        } else if self.ledger.current.cause() == Some(Cause::MissingCommit)
+            self.begin_doubt(DoubtCause::MissingCommit);
+        } else if self.ledger.current.cause() == Some(DoubtCause::MissingCommit)
             && self.recovery == Recovery::Asking
         {
             self.ledger.current.doubt = None;
@@ -168,7 +168,7 @@ impl Trust {
         let election_ticks = self.settings.election_ticks;
         let ends_at_tick = match self.recovery {
             Recovery::Excused(tick) => Some(tick + HEAD_START_ELECTIONS * election_ticks),
-            _ => (cause == Cause::TornAppend).then_some(TORN_ELECTIONS * election_ticks),
+            _ => (cause == DoubtCause::TornAppend).then_some(TORN_ELECTIONS * election_ticks),
         };
         if ends_at_tick.is_some_and(|tick| self.ticks >= tick) {
             self.end_doubt(false, review);
@@ -203,7 +203,7 @@ impl Trust {
     }
 
     /// What the member has to wait for before it takes part in Raft.
-    fn awaited(&self, own: Own<'_>, cause: Cause, voters: &[MemberId]) -> Option<Awaited> {
+    fn awaited(&self, own: Own<'_>, cause: DoubtCause, voters: &[MemberId]) -> Option<Awaited> {
         let unmet = self.all_named(own, voters.iter().copied().filter(|voter| !self.has_met(*voter)));
         if !unmet.is_empty() {
             return Some(Awaited::Voters(unmet));
@@ -218,17 +218,17 @@ impl Trust {
             if !knows_its_cluster {
                 return Some(Awaited::AnyMember);
             }
-            return (cause >= Cause::OlderLog).then_some(Awaited::Operator);
+            return (cause >= DoubtCause::OlderLog).then_some(Awaited::Operator);
         }
 
         // A write may be lost if all that have acknowledged it are damaged.
         let is_majority = 2 * self.damaged_voters(own).len() > self.all_voters(own).len();
-        (cause == Cause::DamagedAppend && is_majority).then_some(Awaited::Operator)
+        (cause == DoubtCause::DamagedAppend && is_majority).then_some(Awaited::Operator)
     }
 
     fn damaged_voters(&self, own: Own<'_>) -> Vec<MemberId> {
         let voters = self.all_voters(own).into_iter();
-        voters.filter(|voter| self.cause_of(*voter) == Some(Cause::DamagedAppend)).collect()
+        voters.filter(|voter| self.cause_of(*voter) == Some(DoubtCause::DamagedAppend)).collect()
     }
 
     /// Also keeps the reason in the ledger, where `holdfastutl accept-loss` finds it.
@@ -244,7 +244,7 @@ impl Trust {
         // No other member can help the only voter, so it fails in a way that its supervisor notices.
         if awaited == Awaited::Operator && self.other_voters(own).is_empty() {
             let remedy = match cause {
-                Cause::Outdated => Remedy::Replace,
+                DoubtCause::Outdated => Remedy::Replace,
                 _ => Remedy::AcceptLoss(vec![named.clone()]),
             };
             let reason = Reason::AloneInDoubt { own: named, cause };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Own, Peer, Processes, Refusal, Trust};
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
-use crate::ledger::{Cause, Sighting};
+use crate::ledger::{DoubtCause, Sighting};
 use crate::raft::BOOTSTRAP_TERM;
 use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
@@ -35,7 +35,7 @@ impl Trust {
             applied: state.applied,
             has_leader: consensus.hears_leader(),
             doubt: self.ledger.current.cause(),
-            is_warned: self.ledger.has_stored(Cause::OlderLog) || self.has_caught_up(own),
+            is_warned: self.ledger.has_stored(DoubtCause::OlderLog) || self.has_caught_up(own),
             is_unused_founder: self.is_unused_founder(own),
             may_skip_runs: self.is_enabled && !own.has_proposed,
             has_moved: listed.is_some_and(|member| member.client_urls != self.settings.client_urls),

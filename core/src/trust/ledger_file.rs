@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::base::MemberId;
-use crate::ledger::{Cause, Ledger, Skip};
+use crate::ledger::{DoubtCause, Ledger, Skip};
 
 /// The time between two writes if only the logs of the others have grown.
 const PAUSE_NS: u64 = 10_000_000_000;
@@ -26,7 +26,7 @@ impl LedgerFile {
     }
 
     /// Whether the disk has a doubt that is at least so serious.
-    pub fn has_stored(&self, cause: Cause) -> bool {
+    pub fn has_stored(&self, cause: DoubtCause) -> bool {
         self.stored.cause() >= Some(cause)
     }
 

@@ -3,7 +3,7 @@
 use super::{Own, Trust};
 use crate::base::MemberId;
 use crate::introduction::{Introduction, Objection};
-use crate::ledger::Cause;
+use crate::ledger::DoubtCause;
 use crate::verdict::{Grounds, Reason, Refused, Remedy};
 
 /// How long a refusal counts. A member that is refused tries again in less than half of this time.
@@ -51,7 +51,7 @@ impl Trust {
         let later_run = witness.map(|witness| Reason::LaterRun { witness: Some(self.named(own, witness)) });
         if let Some(reason) = later_run.or_else(|| self.outvoted_founder(own)) {
             // The next run may meet only members that know less, or none.
-            self.begin_doubt(Cause::Outdated);
+            self.begin_doubt(DoubtCause::Outdated);
             self.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation = reason.to_string());
             return Some(Grounds::new(reason, Remedy::Replace));
         }

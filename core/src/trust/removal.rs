@@ -15,7 +15,7 @@ use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
 /// What another host says about a member that is about to start.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Report {
+pub struct HostReport {
     /// The introduction of its member to this one. `None`: it runs no member of this cluster, or is silent.
     pub introduction: Option<Introduction>,
     /// Whether it has this member's cluster id, and lists this member's id as removed.
@@ -37,7 +37,7 @@ impl Trust {
     }
 
     /// `reports`: one for each other host.
-    pub fn verdict_before_start(&self, own: Own<'_>, reports: &[Report]) -> Verdict {
+    pub fn verdict_before_start(&self, own: Own<'_>, reports: &[HostReport]) -> Verdict {
         let introductions = || reports.iter().filter_map(|report| report.introduction.as_ref());
         let witnesses = || introductions().filter(|other| other.of_receiver.is_removed);
         let shares_history =
@@ -96,19 +96,19 @@ impl Remains {
     }
 
     /// Whether the report is from another cluster than these files, although it has the same id.
-    pub fn is_stranger(&self, report: &Report) -> bool {
+    pub fn is_stranger(&self, report: &HostReport) -> bool {
         self.shares_a_run_with(report) == Some(false)
     }
 
     /// [`Verdict::SetAside`] if the cluster of these files has removed their member, and [`Verdict::Stop`] if most
     /// hosts belong to another one. `None`: the host has to ask again. `reports`: one for each other host.
-    pub fn verdict(&self, reports: &[Report]) -> Option<Verdict> {
+    pub fn verdict(&self, reports: &[HostReport]) -> Option<Verdict> {
         let is_proved =
-            |report: &Report| report.lists_as_removed && self.shares_a_run_with(report) == Some(true);
+            |report: &HostReport| report.lists_as_removed && self.shares_a_run_with(report) == Some(true);
 
         // Where no history can be compared, as without a ledger, no single host is believed.
         let is_unproved =
-            |report: &&Report| report.lists_as_removed && self.shares_a_run_with(report).is_none();
+            |report: &&HostReport| report.lists_as_removed && self.shares_a_run_with(report).is_none();
         let is_said_by_most = 2 * reports.iter().filter(is_unproved).count() > reports.len();
 
         if reports.iter().any(is_proved) || is_said_by_most {
@@ -124,7 +124,7 @@ impl Remains {
     }
 
     /// `None`: one of the two has nothing to compare.
-    fn shares_a_run_with(&self, report: &Report) -> Option<bool> {
+    fn shares_a_run_with(&self, report: &HostReport) -> Option<bool> {
         let ledger = self.ledger.as_ref()?;
         let other = report.introduction.as_ref().filter(|other| other.history.is_some())?;
 

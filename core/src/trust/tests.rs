@@ -1,10 +1,10 @@
 //! The rules that need no cluster. `sim/src/bad_member` tries them together.
 
 use super::processes::{Hearing, Processes};
-use super::{Remains, Report};
+use super::{HostReport, Remains};
 use crate::base::{Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
-use crate::ledger::{Cause, Ledger, Sighting, Skip};
+use crate::ledger::{DoubtCause, Ledger, Sighting, Skip};
 use crate::raft::Position;
 use crate::seen::HistoryId;
 use crate::verdict::{Awaited, Named, Reason, Verdict};
@@ -118,7 +118,7 @@ fn damaged_data_is_set_aside_only_for_its_own_cluster() {
     let report = |letter: char| {
         let nonce = if letter == 'r' { 2 } else { 6 };
         let introduction = "rs".contains(letter).then(|| introduction(WITNESS, &[run(1, nonce)], [0, 0]));
-        Report { introduction, lists_as_removed: letter != '-' }
+        HostReport { introduction, lists_as_removed: letter != '-' }
     };
     for (has_ledger, hosts, expected) in [
         (true, "r-", "set aside"),
@@ -141,7 +141,7 @@ fn damaged_data_is_set_aside_only_for_its_own_cluster() {
 fn doubt_names_the_member_whose_log_is_damaged() {
     let named = |id, name: &str| Named { id, name: name.to_owned() };
     let awaited = Awaited::Voters(vec![named(WITNESS, "m1")]);
-    let reason = Reason::Doubt { own: named(OWN, "m2"), cause: Cause::DamagedAppend, awaited };
+    let reason = Reason::Doubt { own: named(OWN, "m2"), cause: DoubtCause::DamagedAppend, awaited };
 
     assert_eq!(
         reason.to_string(),

@@ -2,7 +2,7 @@
 
 use super::{Own, Trust};
 use crate::base::MemberId;
-use crate::ledger::Cause;
+use crate::ledger::DoubtCause;
 use crate::verdict::{Grounds, Named, NextStep, Reason, Remedy};
 
 impl Trust {
@@ -50,7 +50,7 @@ impl Trust {
     }
 
     fn remedy(&self, own: Own<'_>, missing: &[MemberId]) -> Option<Remedy> {
-        if self.ledger.current.cause() == Some(Cause::Outdated) {
+        if self.ledger.current.cause() == Some(DoubtCause::Outdated) {
             return Some(Remedy::Replace);
         }
         if self.present().any(|other| other.has_leader) {
@@ -75,7 +75,7 @@ impl Trust {
     }
 
     /// The cause of the doubt of this member, or of one that it has accepted.
-    pub(super) fn cause_of(&self, member: MemberId) -> Option<Cause> {
+    pub(super) fn cause_of(&self, member: MemberId) -> Option<DoubtCause> {
         if member == self.settings.id {
             return self.ledger.current.cause();
         }
@@ -83,7 +83,7 @@ impl Trust {
     }
 
     fn has_usable_data(&self, member: MemberId) -> bool {
-        self.cause_of(member) != Some(Cause::Outdated)
+        self.cause_of(member) != Some(DoubtCause::Outdated)
     }
 
     /// The member with the most up-to-date log among those that run, learners included. `None`: all are empty.

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::{Awaited, Grounds, Named, NextStep, Reason, Refused, Remedy};
-use crate::ledger::Cause;
+use crate::ledger::DoubtCause;
 
 const LOST_MAJORITY: &str = "docs/operate/clustering.md#after-the-loss-of-a-majority";
 const OLD_DIRECTORY: &str = "docs/operate/troubleshooting.md#the-data-directory-is-empty-or-old";
@@ -68,17 +68,17 @@ impl Display for Reason {
 }
 
 /// Names the member in doubt each time. After the name of an awaited member, "its log" would mean the wrong one.
-fn doubt(own: &Named, cause: Cause) -> String {
+fn doubt(own: &Named, cause: DoubtCause) -> String {
     let finding = match cause {
-        Cause::MissingCommit => {
+        DoubtCause::MissingCommit => {
             "a learner or a member that has left knows of a committed entry that no running voter has"
                 .to_owned()
         }
-        Cause::TornAppend => format!("the last write in the log of {own} is incomplete"),
-        Cause::DamagedLedger => format!("the file member/ledger of {own} is damaged"),
-        Cause::OlderLog => format!("the data of {own} is older than what another member has seen"),
-        Cause::DamagedAppend => format!("the last write in the log of {own} is damaged"),
-        Cause::Outdated => format!("the cluster has refused this data directory of {own}"),
+        DoubtCause::TornAppend => format!("the last write in the log of {own} is incomplete"),
+        DoubtCause::DamagedLedger => format!("the file member/ledger of {own} is damaged"),
+        DoubtCause::OlderLog => format!("the data of {own} is older than what another member has seen"),
+        DoubtCause::DamagedAppend => format!("the last write in the log of {own} is damaged"),
+        DoubtCause::Outdated => format!("the cluster has refused this data directory of {own}"),
     };
     format!("{finding}, so {own} may lack acknowledged writes")
 }

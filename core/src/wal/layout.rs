@@ -49,7 +49,7 @@ pub(super) struct Segment {
 
 /// The log files that replay found, and where appends continue in them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Resume {
+pub struct LogResume {
     /// Oldest first; the last one is written to.
     pub(super) segments: VecDeque<Segment>,
     /// Where appends continue in the last segment: the block after the last frame.
@@ -70,7 +70,7 @@ pub struct Resume {
     pub(super) has_remains: bool,
 }
 
-impl Resume {
+impl LogResume {
     /// The number of the last segment, and the offset at which appends continue in it.
     pub(crate) fn end(&self) -> (u64, u64) {
         (self.segments.back().map_or(0, |last| last.seq), self.offset)
@@ -121,8 +121,8 @@ pub struct Layout {
 
 impl Layout {
     /// Continues after `resume`. An empty one starts a new log.
-    pub fn new(identity: Identity, config: LayoutConfig, resume: Resume) -> Layout {
-        let Resume { segments, offset, last_append, mut spares, mut temporaries, .. } = resume;
+    pub fn new(identity: Identity, config: LayoutConfig, resume: LogResume) -> Layout {
+        let LogResume { segments, offset, last_append, mut spares, mut temporaries, .. } = resume;
         let spare_counter = spares.iter().map(|(number, _)| *number).max().unwrap_or(0);
         if !resume.is_sealing {
             temporaries.extend(spares.drain(..).map(|(number, _)| spare_file(number)));

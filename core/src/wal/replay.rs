@@ -19,7 +19,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::frame::{self, Entry, FrameKind, FrameWriter, HardState, RawFrame};
-use super::layout::{Resume, Runs, Segment};
+use super::layout::{LogResume, Runs, Segment};
 use super::scan::{End, Scanned, SegmentScan};
 use super::seal::Tail;
 use super::segment::{FileKind, HeaderError, Identity, SegmentHeader, file_kind};
@@ -102,7 +102,7 @@ impl std::error::Error for Damage {}
 
 /// A frame at the end of the log that is not whole, and was dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Dropped {
+pub struct DroppedFrame {
     pub file: String,
     pub offset: u64,
     pub lsn: Lsn,
@@ -135,8 +135,8 @@ pub struct Replayed {
     /// Encodes the next frames.
     pub writer: FrameWriter,
     /// The files of the log, for `Layout::new`.
-    pub resume: Resume,
-    pub dropped: Option<Dropped>,
+    pub resume: LogResume,
+    pub dropped: Option<DroppedFrame>,
 }
 
 impl Replayed {
@@ -410,9 +410,9 @@ impl Replay {
             let why = Why::CommitBeyondLog { commit: self.hard.commit, last };
             return Err(Damage { file, offset, why });
         }
-        let dropped = (is_torn || tail == Tail::Damaged).then_some(Dropped { file, offset, lsn: lost });
+        let dropped = (is_torn || tail == Tail::Damaged).then_some(DroppedFrame { file, offset, lsn: lost });
         let Replay { segments, hard, hard_at, frames, entries, base, runs, follows_damage, .. } = self;
-        let resume = Resume {
+        let resume = LogResume {
             segments,
             offset: resume,
             last_append,

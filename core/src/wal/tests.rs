@@ -61,7 +61,7 @@ struct Log {
 
 impl Log {
     fn new() -> Log {
-        let layout = Layout::new(IDENTITY, CONFIG, Resume::default());
+        let layout = Layout::new(IDENTITY, CONFIG, LogResume::default());
         Log {
             files: MemoryDisk::default(),
             layout,
@@ -240,7 +240,8 @@ fn reclaimed_segments_are_removed() {
 #[test]
 fn each_new_segment_is_a_quarter_longer_up_to_the_limit() {
     let mut log = Log::new();
-    log.layout = Layout::new(IDENTITY, LayoutConfig { segment_bytes: 64 << 10, ..CONFIG }, Resume::default());
+    log.layout =
+        Layout::new(IDENTITY, LayoutConfig { segment_bytes: 64 << 10, ..CONFIG }, LogResume::default());
     let mut lens = Vec::new();
     for _ in 0..60 {
         log.append(&[3000]);
@@ -275,7 +276,7 @@ fn torn_frame_that_starts_with_a_zero_is_not_padding() {
 #[test]
 fn incomplete_files_are_removed_once() {
     let temporaries = vec!["wal/0000000000000001.tmp".to_owned()];
-    let mut layout = Layout::new(IDENTITY, CONFIG, Resume { temporaries, ..Resume::default() });
+    let mut layout = Layout::new(IDENTITY, CONFIG, LogResume { temporaries, ..LogResume::default() });
     assert_eq!(layout.clean_up(), [DiskOp::Remove { file: "wal/0000000000000001.tmp".to_owned() }]);
     assert_eq!(layout.clean_up(), []);
 }
@@ -325,7 +326,7 @@ fn segments_before_a_checkpoint_are_skipped() {
         }
         let log = replay.finish(Vec::new(), Vec::new()).expect("undamaged").expect("not empty");
         assert_eq!(log.continues(LogIndex(checkpoint)), checkpoint <= 15, "checkpoint {checkpoint}");
-        let resume = Resume { runs: whole.resume.runs.clone(), ..log.resume.clone() };
+        let resume = LogResume { runs: whole.resume.runs.clone(), ..log.resume.clone() };
         assert_eq!((&resume, log.writer), (&whole.resume, whole.writer));
         let after = |log: Replayed| log.after_checkpoint(LogIndex(checkpoint), Term(1));
         assert_eq!(after(log), after(whole.clone()));

@@ -34,7 +34,7 @@ fn of_segment(head: &[u8]) -> Option<FileOwner> {
 }
 
 fn of_checkpoint(head: &[u8]) -> Option<FileOwner> {
-    let mut reader = checkpoint::Reader::new();
+    let mut reader = checkpoint::CheckpointDecoder::new();
     match reader.feed(head, &mut |_| Ok(())) {
         Err(Fault::NewerVersion { .. } | Fault::UnknownFeatures { .. }) => Some(FileOwner::NewerRelease),
         _ => reader.header().map(|header| FileOwner::Member(header.identity)),

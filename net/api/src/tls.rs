@@ -1,6 +1,6 @@
 //! TLS with rustls, for client ports, peer ports, and connections to other members.
 //!
-//! `Settings` contains the values of the flags. An `Acceptor` uses them for incoming connections, a `Connector` for
+//! `TlsSettings` contains the values of the flags. An `Acceptor` uses them for incoming connections, a `TlsDialer` for
 //! outgoing ones. Both reload all files, including the trusted authorities, when a file has changed. While the new
 //! files are invalid, they use the previous contents.
 
@@ -26,12 +26,12 @@ mod stream;
 pub mod verify;
 
 pub use accept::{Acceptor, PortRole};
-pub use certificate::Names;
-pub use connect::Connector;
+pub use certificate::CertificateNames;
+pub use connect::TlsDialer;
 pub use error::{TlsFileFault, TlsSetupError};
 pub use provider::default_provider;
 pub use refusal::with_explained_errors;
 pub use revoked::Revoked;
-pub use settings::{Settings, SettingsConflict, Version};
+pub use settings::{SettingsConflict, TlsSettings, TlsVersion};
 pub use stream::{Remote, Socket, Stream};
 pub use tokio_rustls::{client, rustls, server};

@@ -28,9 +28,9 @@ use super::tls;
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 /// A connection of any kind.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait AnyStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> AnyStream for T {}
 
 /// Offset of the type in a frame, and the type of the settings frame, with which every HTTP/2 server begins.
 const FRAME_TYPE_AT: usize = 3;
@@ -63,7 +63,7 @@ impl Http2Error {
 #[derive(Clone)]
 pub struct Connector {
     endpoint: Arc<Endpoint>,
-    tls: Option<Arc<tls::Config>>,
+    tls: Option<Arc<tls::ClientTls>>,
     handshake: Arc<watch::Sender<HandshakeResult>>,
     /// Whether a channel may connect again after it has reached a server.
     pub(crate) reconnects: bool,
@@ -71,11 +71,11 @@ pub struct Connector {
 
 impl Connector {
     /// Uses TLS if the endpoint requires it, or if it leaves the choice to the flags and they enable it.
-    pub fn new(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Connector {
+    pub fn new(endpoint: Endpoint, configured: Option<Arc<tls::ClientTls>>) -> Connector {
         let tls = match endpoint.security {
             Security::Plain => None,
             Security::AsConfigured => configured,
-            Security::Tls => Some(configured.unwrap_or_else(|| Arc::new(tls::Config::of_system()))),
+            Security::Tls => Some(configured.unwrap_or_else(|| Arc::new(tls::ClientTls::of_system()))),
         };
         Connector { endpoint: Arc::new(endpoint), tls, handshake: Arc::default(), reconnects: true }
     }
@@ -90,15 +90,15 @@ impl Connector {
     }
 
     /// Connects to the endpoint. Errors contain the address.
-    pub async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+    pub async fn connect(&self) -> io::Result<Box<dyn AnyStream>> {
         self.connect_and_identify().await.map(|(stream, _)| stream)
     }
 
     /// Like `connect`. Also returns the server's certificate, if the connection uses TLS.
     pub async fn connect_and_identify(
         &self,
-    ) -> io::Result<(Box<dyn Stream>, Option<CertificateDer<'static>>)> {
-        let (stream, address): (Box<dyn Stream>, _) = match &self.endpoint.address {
+    ) -> io::Result<(Box<dyn AnyStream>, Option<CertificateDer<'static>>)> {
+        let (stream, address): (Box<dyn AnyStream>, _) = match &self.endpoint.address {
             Address::Tcp(address) => (Box::new(dial(address, CONNECT_WITHIN).await?), address.clone()),
             Address::Unix(path) => {
                 let address = path.display().to_string();
@@ -148,7 +148,7 @@ impl Connector {
 
 /// A connection that reports how the other side begins.
 pub struct CheckedStream {
-    stream: Box<dyn Stream>,
+    stream: Box<dyn AnyStream>,
     /// Number of bytes that were read before the report.
     seen: usize,
     handshake: Option<Arc<watch::Sender<HandshakeResult>>>,

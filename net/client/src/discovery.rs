@@ -9,14 +9,14 @@ mod srv;
 use rand::Rng;
 use tokio::join;
 
-use self::resolv_conf::{ReadError, ResolvConf};
-pub use self::srv::Failure;
+use self::resolv_conf::{ResolvConf, ResolvConfError};
+pub use self::srv::SrvFailure;
 
 /// Why a domain has no SRV records for a service.
 #[derive(Debug, thiserror::Error)]
 pub enum SrvLookupError {
     #[error(transparent)]
-    Settings(#[from] ReadError),
+    Settings(#[from] ResolvConfError),
     /// With the errors of the queries for the service with and without TLS.
     #[error("dns lookup errors: {secure} and {plain}")]
     NoRecords { secure: String, plain: String },
@@ -33,7 +33,7 @@ pub async fn endpoints(domain: &str, suffix: &str) -> Result<Vec<String>, SrvLoo
 
 /// An SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct SrvRecord {
     pub priority: u16,
     pub weight: u16,
     pub port: u16,
@@ -43,21 +43,21 @@ pub struct Record {
 
 /// The result of the query for one service.
 #[derive(Debug)]
-pub struct Service {
+pub struct SrvService {
     /// The queried name, such as `_etcd-server-ssl._tcp.example.com`.
     pub name: String,
     /// `https` or `http`.
     pub scheme: &'static str,
     /// The records in the order in which to try them.
-    pub records: Result<Vec<Record>, Failure>,
+    pub records: Result<Vec<SrvRecord>, SrvFailure>,
 }
 
-impl Service {
+impl SrvService {
     /// Why there are no records; `None` if there are some.
     pub fn error(&self) -> Option<String> {
         let why = match self.records.as_ref().err()? {
-            Failure::NoSuchHost => "no such host",
-            Failure::Unknown(why) => why,
+            SrvFailure::NoSuchHost => "no such host",
+            SrvFailure::Unknown(why) => why,
         };
         Some(format!("lookup {}: {why}", self.name))
     }
@@ -66,17 +66,17 @@ impl Service {
 /// The records of a service with TLS, and of the same service without it.
 #[derive(Debug)]
 pub struct Services {
-    pub secure: Service,
-    pub plain: Service,
+    pub secure: SrvService,
+    pub plain: SrvService,
 }
 
 impl Services {
     /// Returns the records of both services, each with its scheme. Errors: both queries have failed.
-    pub fn merged(self) -> Result<Vec<(&'static str, Record)>, SrvLookupError> {
+    pub fn merged(self) -> Result<Vec<(&'static str, SrvRecord)>, SrvLookupError> {
         if let (Some(secure), Some(plain)) = (self.secure.error(), self.plain.error()) {
             return Err(SrvLookupError::NoRecords { secure, plain });
         }
-        let with_scheme = |service: Service| {
+        let with_scheme = |service: SrvService| {
             let records = service.records.unwrap_or_default();
             records.into_iter().map(move |record| (service.scheme, record))
         };
@@ -94,7 +94,7 @@ pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Servi
         let name = format!("_{service}{dash}{suffix}._tcp.{domain}");
         let found = srv::look_up(&conf, &name).await;
         let records = found.map(|records| {
-            let records = records.iter().map(|srv| Record {
+            let records = records.iter().map(|srv| SrvRecord {
                 priority: srv.priority(),
                 weight: srv.weight(),
                 port: srv.port(),
@@ -102,7 +102,7 @@ pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Servi
             });
             ordered(records.collect(), &mut rand::rng())
         });
-        Service { name, scheme, records }
+        SrvService { name, scheme, records }
     };
     let (secure, plain) = join!(query(format!("{service}-ssl"), "https"), query(service.to_owned(), "http"));
     Ok(Services { secure, plain })
@@ -110,11 +110,11 @@ pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Servi
 
 /// Orders records by priority, then at random: the probability of a record to be the next of its priority is its share
 /// of the weight. Records without a weight come last, in the order of the response.
-fn ordered(records: Vec<Record>, rng: &mut impl Rng) -> Vec<Record> {
+fn ordered(records: Vec<SrvRecord>, rng: &mut impl Rng) -> Vec<SrvRecord> {
     // Samples of an exponential distribution with the weight as rate: each record has the smallest one with exactly
     // this probability.
     let mut wait = |weight: u16| -rng.random::<f64>().ln() / f64::from(weight);
-    let mut drawn: Vec<(f64, Record)> =
+    let mut drawn: Vec<(f64, SrvRecord)> =
         records.into_iter().map(|record| (wait(record.weight), record)).collect();
     drawn.sort_by(|(a_wait, a), (b_wait, b)| a.priority.cmp(&b.priority).then(a_wait.total_cmp(b_wait)));
     drawn.into_iter().map(|(_, record)| record).collect()
@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn records_are_in_order_of_priority_and_drawn_by_weight() {
-        let record = |priority, weight, port| Record { priority, weight, port, target: "a.test.".to_owned() };
+        let record =
+            |priority, weight, port| SrvRecord { priority, weight, port, target: "a.test.".to_owned() };
         let records =
             vec![record(2, 9, 1), record(1, 0, 2), record(1, 0, 3), record(1, 10, 4), record(1, 30, 5)];
         let mut rng = StdRng::seed_from_u64(7);

@@ -73,7 +73,7 @@ pub struct Config {
     pub send_bytes_max: usize,
     /// 0: no limit.
     pub receive_bytes_max: usize,
-    pub tls: Option<Arc<tls::Config>>,
+    pub tls: Option<Arc<tls::ClientTls>>,
     pub identity: LoginMethod,
 }
 
@@ -339,7 +339,7 @@ impl Client {
     }
 
     /// The TLS settings. `None`: no TLS, unless an endpoint requires it.
-    pub fn tls(&self) -> Option<Arc<tls::Config>> {
+    pub fn tls(&self) -> Option<Arc<tls::ClientTls>> {
         self.config.tls.clone()
     }
 

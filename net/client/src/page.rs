@@ -29,10 +29,10 @@ pub struct Visit {
 /// Requests a page.
 ///
 /// Errors: the server cannot be reached.
-pub async fn visit(endpoint: &str, tls: Option<&tls::Config>, path: &str) -> io::Result<Visit> {
+pub async fn visit(endpoint: &str, tls: Option<&tls::ClientTls>, path: &str) -> io::Result<Visit> {
     let endpoint = Endpoint::parse(endpoint);
     let host = endpoint.authority.clone();
-    let connector = Connector::new(endpoint, tls.map(tls::Config::for_http1));
+    let connector = Connector::new(endpoint, tls.map(tls::ClientTls::for_http1));
     let (stream, certificate) = connector.connect_and_identify().await?;
     let request = Request::get(path).version(Version::HTTP_10).header(header::HOST, host);
     let request = request.body(Bytes::new()).map_err(io::Error::other)?;
@@ -45,7 +45,7 @@ pub async fn visit(endpoint: &str, tls: Option<&tls::Config>, path: &str) -> io:
 /// Returns the body of a page.
 ///
 /// Errors: the server cannot be reached, or its status is not 200.
-pub async fn page(endpoint: &str, tls: Option<&tls::Config>, path: &str) -> io::Result<String> {
+pub async fn page(endpoint: &str, tls: Option<&tls::ClientTls>, path: &str) -> io::Result<String> {
     let response = visit(endpoint, tls, path).await?.response?;
     if response.status() != StatusCode::OK {
         return Err(io::Error::other(format!("{:?} {}", response.version(), response.status())));

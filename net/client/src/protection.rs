@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn secret_goes_only_to_named_endpoints_and_to_those_with_as_much_protection() {
         let flags = tls::Flags { insecure_skip_verify: true, ..tls::Flags::default() };
-        let tls = tls::Config::new(&flags).expect("there is no file to read").map(Arc::new);
+        let tls = tls::ClientTls::new(&flags).expect("there is no file to read").map(Arc::new);
         for (named, has_tls_flags, advertised, is_allowed) in [
             ("https://a:1", false, "https://b:1", true),
             ("https://a:1", false, "http://a:2", false),

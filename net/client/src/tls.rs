@@ -9,7 +9,7 @@ use holdfast_api::tls::authorities::Authorities;
 use holdfast_api::tls::rustls::ClientConfig;
 use holdfast_api::tls::rustls::pki_types::ServerName;
 use holdfast_api::tls::rustls::sign::SingleCertAndKey;
-use holdfast_api::tls::verify::{Allowed, Servers, Unchecked};
+use holdfast_api::tls::verify::{Allowed, ServerVerifier, Unchecked};
 use holdfast_api::tls::{SettingsConflict, TlsSetupError, default_provider, files};
 
 /// The values of the flags.
@@ -26,17 +26,17 @@ pub struct Flags {
 }
 
 #[derive(Debug)]
-pub struct Config {
+pub struct ClientTls {
     pub rustls: Arc<ClientConfig>,
     /// See `Flags`.
     pub server_name: String,
 }
 
-impl Config {
+impl ClientTls {
     /// Creates the settings. `None`: no TLS, unless an endpoint requires it.
     ///
     /// Errors: the name of a file that cannot be read or used; a certificate without its key, or the reverse.
-    pub fn new(flags: &Flags) -> Result<Option<Config>, TlsSetupError> {
+    pub fn new(flags: &Flags) -> Result<Option<ClientTls>, TlsSetupError> {
         let named = [&flags.cert, &flags.key, &flags.cacert, &flags.server_name];
         let wanted = named.iter().any(|text| !text.is_empty());
         if !wanted && flags.insecure_transport && !flags.insecure_skip_verify {
@@ -53,7 +53,7 @@ impl Config {
                 "" => Authorities::of_system(),
                 cacert => Authorities::read(cacert)?,
             };
-            let verifier = Servers::new(authorities, Allowed::default());
+            let verifier = ServerVerifier::new(authorities, Allowed::default());
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         };
         let mut rustls = match identity {
@@ -61,20 +61,20 @@ impl Config {
             None => builder.with_no_client_auth(),
         };
         rustls.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Some(Config { rustls: Arc::new(rustls), server_name: flags.server_name.clone() }))
+        Ok(Some(ClientTls { rustls: Arc::new(rustls), server_name: flags.server_name.clone() }))
     }
 
     /// The settings for an endpoint that requires TLS, if no flag configures it.
-    pub(crate) fn of_system() -> Config {
+    pub(crate) fn of_system() -> ClientTls {
         let flags = Flags { insecure_transport: false, ..Flags::default() };
-        Config::new(&flags).expect("the flags name no file").expect("TLS was asked for")
+        ClientTls::new(&flags).expect("the flags name no file").expect("TLS was asked for")
     }
 
     /// Returns these settings for a connection over HTTP/1.1.
-    pub fn for_http1(&self) -> Arc<Config> {
+    pub fn for_http1(&self) -> Arc<ClientTls> {
         let mut rustls = ClientConfig::clone(&self.rustls);
         rustls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Arc::new(Config { rustls: Arc::new(rustls), server_name: self.server_name.clone() })
+        Arc::new(ClientTls { rustls: Arc::new(rustls), server_name: self.server_name.clone() })
     }
 
     /// The name that the server's certificate must contain.
@@ -101,16 +101,16 @@ mod tests {
     #[test]
     fn tls_is_on_only_if_requested_and_bad_files_are_named() {
         let plain = Flags { insecure_transport: true, ..Flags::default() };
-        assert!(Config::new(&plain).expect("nothing to read").is_none());
+        assert!(ClientTls::new(&plain).expect("nothing to read").is_none());
         let secure = Flags { insecure_transport: false, ..Flags::default() };
-        assert!(Config::new(&secure).expect("system roots").is_some());
+        assert!(ClientTls::new(&secure).expect("system roots").is_some());
         let missing = Flags { cacert: "/nonexistent".into(), ..plain.clone() };
         assert_eq!(
-            Config::new(&missing).err().map(|error| error.to_string()),
+            ClientTls::new(&missing).err().map(|error| error.to_string()),
             Some("open /nonexistent: no such file or directory".to_owned())
         );
         let half = Flags { cert: "c".into(), ..plain };
         let text = "KeyFile and CertFile must both be present[key: , cert: c]";
-        assert_eq!(Config::new(&half).err().map(|error| error.to_string()), Some(text.to_owned()));
+        assert_eq!(ClientTls::new(&half).err().map(|error| error.to_string()), Some(text.to_owned()));
     }
 }

@@ -16,7 +16,7 @@ pub use check::{CheckError, Checksum, ContentError, check};
 pub use check::{CheckedSnapshot, read_checked};
 pub use history_hash::{HashError, HistoryHash};
 pub(crate) use read::{ClusterRecords, Scope};
-pub use read::{Contents, ReadError, Snapshot};
+pub use read::{Snapshot, SnapshotContents, SnapshotReadError};
 pub use records::read_member;
 pub use write::write;
 pub(crate) use write::{Purpose, write_for};

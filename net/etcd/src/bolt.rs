@@ -20,10 +20,10 @@ mod write;
 mod tests;
 
 pub(crate) use read::last_transaction;
-pub use read::{BoltError, Db, Item, Source, stated_bytes};
-pub use write::Writer;
+pub use read::{BoltError, BoltSource, Db, Item, stated_bytes};
+pub use write::BoltWriter;
 
-/// Page size of the files that `Writer` writes.
+/// Page size of the files that `BoltWriter` writes.
 const PAGE_BYTES: usize = 4096;
 /// Length of a page's header.
 const HEADER_BYTES: usize = 16;

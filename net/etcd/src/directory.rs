@@ -37,7 +37,7 @@ pub use log::is_segment;
 use prost::Message;
 pub use remedy::remedy_for_version;
 use serde_json::Value;
-use tail::{Summary, Tail};
+use tail::{EtcdTail, LogSummary};
 use thiserror::Error;
 
 use crate::backup::{ClusterRecords, ContentError, Scope, Snapshot};
@@ -118,7 +118,7 @@ impl EtcdMember {
     ) -> Result<EtcdMember, Unusable> {
         let load =
             |database: &Snapshot<'_, File>, backup, versions| load(database, backup, versions, on_revision);
-        let (identity, state, Tail { hard, entries, .. }) =
+        let (identity, state, EtcdTail { hard, entries, .. }) =
             read_files(member, wal, rules, Scope::WithoutCount, load)?;
         Ok(EtcdMember { identity, state, hard, entries })
     }
@@ -131,7 +131,7 @@ fn read_files<T>(
     rules: Rules,
     scope: Scope,
     load: impl FnOnce(&Snapshot<'_, File>, Backup, Versions) -> Result<T, ContentError>,
-) -> Result<(Identity, T, Tail), Unusable> {
+) -> Result<(Identity, T, EtcdTail), Unusable> {
     let summary = read_summary(member, wal)?;
     let mut path = member.join(DATABASE);
     let file = File::open(&path).map_err(Unusable::read(&path))?;
@@ -151,7 +151,7 @@ fn read_files<T>(
     } else {
         membership::check(&backup, records, &summary)?;
     }
-    let tail = Tail::read(wal, &summary, &backup, rules)?;
+    let tail = EtcdTail::read(wal, &summary, &backup, rules)?;
     let loaded = load(&database, Backup { term: tail.term, ..backup }, versions);
     Ok((summary.identity, loaded.map_err(Unusable::database(&path))?, tail))
 }
@@ -232,14 +232,14 @@ fn cluster_version(records: &ClusterRecords, storage: &str) -> Result<ClusterVer
 fn with_initial_members(
     empty: Backup,
     wal: &Path,
-    summary: &Summary,
+    summary: &LogSummary,
     rules: Rules,
 ) -> Result<Backup, Unusable> {
     let added = |entry: Entry| match ConfCommand::decode(entry.data).ok()?.change {
         ConfChangeKind::Add { member, .. } => Some(member),
         _ => None,
     };
-    let entries = Tail::read(wal, summary, &empty, rules)?.entries.into_iter();
+    let entries = EtcdTail::read(wal, summary, &empty, rules)?.entries.into_iter();
     let initial = entries.take_while(|entry| entry.kind == EntryKind::Conf && entry.term == BOOTSTRAP_TERM);
     let mut members: Vec<_> = initial.map_while(added).collect();
     if members.is_empty() || empty.revision > 1 {
@@ -252,8 +252,8 @@ fn with_initial_members(
 /// Reads the log, and the file of its last snapshot.
 /// Errors: there are keys of the v2 API, which etcd 3.5 keeps in that file and in the entries after it.
 /// Source: etcd 3.5.36 server/etcdserver/api/snap/snapshotter.go, v2store/store.go (Save).
-fn read_summary(member: &Path, wal: &Path) -> Result<Summary, Unusable> {
-    let mut summary = Summary::read(wal)?;
+fn read_summary(member: &Path, wal: &Path) -> Result<LogSummary, Unusable> {
+    let mut summary = LogSummary::read(wal)?;
     let mark = &mut summary.snapshot;
     let path = member.join(format!("snap/{:016x}-{:016x}.snap", mark.term.0, mark.index.0));
     let bytes = match fs::read(&path) {

@@ -9,10 +9,10 @@ use super::Connection;
 use crate::core_handle::Origin;
 
 #[derive(Debug)]
-pub struct Client {
+pub struct ConnectedClient {
     /// At least one.
     pub connections: Vec<Connection>,
-    pub account: clients::Client,
+    pub account: clients::CountedClient,
 }
 
 /// What a connection has done since it was opened.
@@ -26,15 +26,15 @@ pub struct Traffic {
     pub delayed_ns: u64,
 }
 
-impl Client {
+impl ConnectedClient {
     /// `None`: its connections have ended meanwhile.
     pub(super) fn find(
-        account: clients::Client,
+        account: clients::CountedClient,
         open: &BTreeMap<ConnectionId, Connection>,
-    ) -> Option<Client> {
+    ) -> Option<ConnectedClient> {
         let connections: Vec<_> =
             account.connections.iter().filter_map(|(id, _)| open.get(id).cloned()).collect();
-        (!connections.is_empty()).then_some(Client { connections, account })
+        (!connections.is_empty()).then_some(ConnectedClient { connections, account })
     }
 
     pub fn user(&self) -> Arc<str> {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use holdfast_core::clients::{Answer, ConnectionId, Kind, Need};
+use holdfast_core::clients::{AccountAnswer, ConnectionId, HoldingKind, Need};
 use holdfast_core::request::{Credentials, Request};
 use tokio::sync::{Notify, oneshot};
 use tonic::Status;
@@ -137,14 +137,16 @@ impl Connection {
         let State { memory, id, counts, .. } = &*self.0;
         let request_count = counts.requests.fetch_add(1, Relaxed) + 1;
         let need = match path.rsplit('/').next().unwrap_or_default() {
-            "LeaseKeepAlive" => Need { kind: Kind::RenewalStream, bytes: STREAM_BYTES },
-            "Watch" | "Observe" | "Lock" | "Campaign" => Need { kind: Kind::Stream, bytes: STREAM_BYTES },
+            "LeaseKeepAlive" => Need { kind: HoldingKind::RenewalStream, bytes: STREAM_BYTES },
+            "Watch" | "Observe" | "Lock" | "Campaign" => {
+                Need { kind: HoldingKind::Stream, bytes: STREAM_BYTES }
+            }
             _ if !self.is_counted() => return Ok(None),
             _ => {
                 // Its message has not been read yet, so it is taken to be like the earlier ones.
                 let mean_bytes = counts.received_bytes.load(Relaxed) / request_count;
                 let small_bytes = if mean_bytes <= SMALL_BYTES_MAX { mean_bytes } else { 0 };
-                Need { kind: Kind::Call, bytes: CALL_BYTES + COPIES_PER_REQUEST * small_bytes }
+                Need { kind: HoldingKind::Call, bytes: CALL_BYTES + COPIES_PER_REQUEST * small_bytes }
             }
         };
         memory.ask(*id, need).map(Some)
@@ -152,7 +154,7 @@ impl Connection {
 
     /// Counts a backup while its file is written. Errors: the connection was closed.
     pub(crate) fn hold_backup(&self) -> Result<Charge, Status> {
-        self.0.memory.ask(self.0.id, Need { kind: Kind::Backup, bytes: BACKUP_BYTES })
+        self.0.memory.ask(self.0.id, Need { kind: HoldingKind::Backup, bytes: BACKUP_BYTES })
     }
 
     /// Waits until a request may go to the node. Errors: the connection has had no turn for long, or was closed.
@@ -162,7 +164,7 @@ impl Connection {
         let answer = memory.with(|account| {
             let need = account.turn_of(request);
             let answer = account.ask(*id, need);
-            if answer == Answer::Wait {
+            if answer == AccountAnswer::Wait {
                 let (waiter, decision) = oneshot::channel();
                 account.wait(*id, need, waiter);
                 later = Some(decision);
@@ -179,7 +181,7 @@ impl Connection {
     /// Counts a part of a response until it is sent. Errors: the connection was closed.
     pub(crate) fn hold_unsent(&self, len: usize) -> Result<Charge, Status> {
         let State { memory, id, .. } = &*self.0;
-        memory.ask(*id, Need { kind: Kind::Unsent, bytes: unsent_bytes(len) })
+        memory.ask(*id, Need { kind: HoldingKind::Unsent, bytes: unsent_bytes(len) })
     }
 
     /// A part of a response has been encoded.
@@ -190,8 +192,8 @@ impl Connection {
     /// Counts more of the requests that are in progress on a stream. `None`: they have to wait for earlier ones.
     pub(crate) fn try_hold_messages(&self, bytes: u64) -> Option<Charge> {
         let State { memory, id, .. } = &*self.0;
-        let answer = memory.with(|account| account.ask(*id, Need { kind: Kind::Call, bytes }));
-        if matches!(answer, Answer::Admit(_)) { memory.charge(answer).ok() } else { None }
+        let answer = memory.with(|account| account.ask(*id, Need { kind: HoldingKind::Call, bytes }));
+        if matches!(answer, AccountAnswer::Admit(_)) { memory.charge(answer).ok() } else { None }
     }
 
     pub(crate) fn on_credentials(&self, credentials: &Credentials) {

@@ -35,7 +35,7 @@ const REASON_CHARS_MAX: usize = 200;
 
 /// A connection, on which one request follows the other.
 #[derive(Debug)]
-pub struct Client {
+pub struct EtcdConnection {
     sender: SendRequest<Full<Bytes>>,
     host: String,
 }
@@ -91,14 +91,14 @@ impl From<prost::DecodeError> for RequestError {
     }
 }
 
-impl Client {
-    pub async fn connect(transport: &PeerTransport, url: &str) -> Result<Client, RequestError> {
+impl EtcdConnection {
+    pub async fn connect(transport: &PeerTransport, url: &str) -> Result<EtcdConnection, RequestError> {
         let target = transport.look_up(url).await.map_err(io::Error::other)?;
         let stream = timeout(TIMEOUT, transport.stream(&target, &[])).await??;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // It ends when the client and the body of its last response are dropped.
         tokio::spawn(connection);
-        Ok(Client { sender, host: target.authority() })
+        Ok(EtcdConnection { sender, host: target.authority() })
     }
 
     /// The release of the server. Errors: it is not a supported one.
@@ -194,7 +194,7 @@ impl Client {
 
 /// Whether the server at `url` responds as an etcd of any release, within a second.
 pub async fn is_etcd(transport: &PeerTransport, url: &str) -> bool {
-    let version = async { Client::connect(transport, url).await?.version().await };
+    let version = async { EtcdConnection::connect(transport, url).await?.version().await };
     matches!(timeout(Duration::from_secs(1), version).await, Ok(Ok(_) | Err(RequestError::Version(_))))
 }
 

@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use super::client::{CLUSTER_HEADER, HASH_TIMEOUT, TIMEOUT};
-use super::{Client, EtcdPeers, Hash, RequestError, Translation, leases};
+use super::{EtcdConnection, EtcdPeers, Hash, RequestError, Translation, leases};
 use crate::core_handle::CoreHandle;
 
 pub const PATH: &str = "/holdfast/comparison/";
@@ -37,14 +37,14 @@ pub struct Comparisons {
     is_verified: AtomicBool,
     /// It is locked during a hash for another member, so that requests cannot take all time of the node.
     hashing: Mutex<()>,
-    question: watch::Sender<Question>,
+    question: watch::Sender<ReadIndexQuestion>,
     /// The last response to a question, with its number.
-    response: watch::Sender<Option<(u64, Leadership)>>,
+    response: watch::Sender<Option<(u64, EtcdLeader)>>,
 }
 
 /// A request for a read index through a member of etcd.
 #[derive(Clone, Copy, Debug)]
-pub struct Question {
+pub struct ReadIndexQuestion {
     to: MemberId,
     number: u64,
 }
@@ -52,7 +52,7 @@ pub struct Question {
 /// The leader of etcd and its commit index, as a majority has confirmed them.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Leadership {
+pub struct EtcdLeader {
     pub leader: MemberId,
     pub commit_index: LogIndex,
 }
@@ -68,7 +68,7 @@ pub struct Users {
 
 /// Why this member does not respond to the request of another.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum ComparisonRefusal {
     #[error("the member does not compare its data")]
     NotOffered,
     #[error("the member is stopping")]
@@ -91,12 +91,12 @@ impl Comparisons {
             core_handle: OnceLock::new(),
             is_verified: AtomicBool::new(false),
             hashing: Mutex::new(()),
-            question: watch::Sender::new(Question { to: MemberId(0), number }),
+            question: watch::Sender::new(ReadIndexQuestion { to: MemberId(0), number }),
             response: watch::Sender::new(None),
         }
     }
 
-    pub fn questions(&self) -> watch::Receiver<Question> {
+    pub fn questions(&self) -> watch::Receiver<ReadIndexQuestion> {
         self.question.subscribe()
     }
 
@@ -107,33 +107,35 @@ impl Comparisons {
         else {
             return false;
         };
-        self.response.send_replace(Some((*number, Leadership { leader: from, commit_index: *index })));
+        self.response.send_replace(Some((*number, EtcdLeader { leader: from, commit_index: *index })));
         true
     }
 
     /// Responds to a request for a path below `PATH`.
-    pub async fn respond(&self, path: &str) -> Result<Value, Refusal> {
-        let core_handle = self.core_handle.get().ok_or(Refusal::NotOffered)?;
+    pub async fn respond(&self, path: &str) -> Result<Value, ComparisonRefusal> {
+        let core_handle = self.core_handle.get().ok_or(ComparisonRefusal::NotOffered)?;
         let name = path.strip_prefix(PATH).unwrap_or_default();
         if name == "users" {
             let Ok(Response::Backup { backup, .. }) = core_handle.call_as_root(Request::Backup).await else {
-                return Err(Refusal::Stopping);
+                return Err(ComparisonRefusal::Stopping);
             };
             let Users { index, checksum } = Users::of(&backup);
             return Ok(json!({ "index": index.0, "checksum": checksum }));
         }
-        let revision =
-            name.strip_prefix("hash/").and_then(|text| text.parse().ok()).ok_or(Refusal::UnknownRequest)?;
+        let revision = name
+            .strip_prefix("hash/")
+            .and_then(|text| text.parse().ok())
+            .ok_or(ComparisonRefusal::UnknownRequest)?;
         if !self.is_verified.load(Ordering::Relaxed) {
-            return Err(Refusal::Unverified);
+            return Err(ComparisonRefusal::Unverified);
         }
-        let _hashing = self.hashing.try_lock().map_err(|_| Refusal::Busy)?;
+        let _hashing = self.hashing.try_lock().map_err(|_| ComparisonRefusal::Busy)?;
         let Hash { hash, compact_revision, revision } = Hash::of(core_handle, revision).await?;
         Ok(json!({ "hash": hash, "compact_revision": compact_revision, "header": { "revision": revision } }))
     }
 }
 
-impl Question {
+impl ReadIndexQuestion {
     /// `None`: it is for another member.
     pub fn message(&self, translation: &Translation, to: MemberId) -> Option<RaftMessage> {
         (self.to == to).then(|| translation.read_index_request(to, EPOCH, self.number))
@@ -149,13 +151,13 @@ impl EtcdPeers {
 
     /// Asks one of `members` who leads now. Unlike a read of the node, this also works on a learner. It must not be
     /// called again before it returns.
-    pub async fn leadership(&self, member: MemberId) -> Option<Leadership> {
+    pub async fn leadership(&self, member: MemberId) -> Option<EtcdLeader> {
         let Comparisons { question, response, .. } = &self.comparisons;
         let number = question.borrow().number + 1;
         let mut responses = response.subscribe();
         let ask = async {
             loop {
-                question.send_replace(Question { to: member, number });
+                question.send_replace(ReadIndexQuestion { to: member, number });
                 let arrival = responses.wait_for(|response| response.is_some_and(|(to, _)| to == number));
                 if let Ok(Ok(response)) = timeout(REPEAT_AFTER, arrival).await {
                     return response.map(|(_, leadership)| leadership);
@@ -193,7 +195,9 @@ impl EtcdPeers {
     async fn ask_holdfast(&self, member: MemberId, name: &str) -> Result<Value, RequestError> {
         let known = self.shared.roster.borrow().members.iter().find(|known| known.id == member).cloned();
         for url in known.map_or(Vec::new(), |known| known.peer_urls) {
-            let Ok(mut client) = Client::connect(&self.shared.transport, &url).await else { continue };
+            let Ok(mut client) = EtcdConnection::connect(&self.shared.transport, &url).await else {
+                continue;
+            };
             let cluster_id = format!("{:x}", self.shared.identity.cluster_id);
             let request = http::Request::get(format!("{PATH}{name}")).header(CLUSTER_HEADER, cluster_id);
             return client.ask_holdfast(request).await;
@@ -202,7 +206,7 @@ impl EtcdPeers {
     }
 }
 
-impl Client {
+impl EtcdConnection {
     /// The TTL of a lease on etcd's leader. `None`: there is no such lease.
     pub async fn granted_ttl(&mut self, id: LeaseId) -> Result<Option<i64>, RequestError> {
         Ok(leases::look_up(self, id, false).await?.map(|lease| lease.granted_ttl))

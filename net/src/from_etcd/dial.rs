@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use super::client::{CLUSTER_HEADER, TIMEOUT};
 use super::frames::FrameReader;
-use super::{Client, Connected, EtcdPeers, RequestError, Stage};
+use super::{Connected, EtcdConnection, EtcdPeers, RequestError, Stage};
 
 /// Open streams. Their member counts as connected until this value is dropped.
-pub struct Streams<'a> {
+pub struct EtcdStreams<'a> {
     peers: &'a EtcdPeers,
     member: MemberId,
     messages: FrameReader,
@@ -27,24 +27,25 @@ pub struct Streams<'a> {
 
 impl EtcdPeers {
     /// Errors: `Holdfast` if the member does not run etcd.
-    pub(crate) async fn dial(&self, member: MemberId, url: &str) -> Result<Streams<'_>, RequestError> {
-        let mut client = Client::connect(&self.shared.transport, url).await?;
+    pub(crate) async fn dial(&self, member: MemberId, url: &str) -> Result<EtcdStreams<'_>, RequestError> {
+        let mut client = EtcdConnection::connect(&self.shared.transport, url).await?;
         let version = client.version().await?;
         timeout(TIMEOUT, self.stage.subscribe().wait_for(|stage| *stage != Stage::Unknown)).await?.ok();
         if !self.follows(member) {
             return Err(RequestError::Ended);
         }
         let messages = self.open(client, "message", member, version).await?;
-        let entries =
-            self.open(Client::connect(&self.shared.transport, url).await?, "msgapp", member, version).await?;
+        let entries = self
+            .open(EtcdConnection::connect(&self.shared.transport, url).await?, "msgapp", member, version)
+            .await?;
         self.connected().insert(member, Connected { url: url.to_owned(), version });
         self.shared.count_active(member, true);
-        Ok(Streams { peers: self, member, messages, entries })
+        Ok(EtcdStreams { peers: self, member, messages, entries })
     }
 
     async fn open(
         &self,
-        mut client: Client,
+        mut client: EtcdConnection,
         name: &str,
         member: MemberId,
         version: ClusterVersion,
@@ -61,7 +62,7 @@ impl EtcdPeers {
     }
 }
 
-impl Streams<'_> {
+impl EtcdStreams<'_> {
     /// Passes messages to the node until a stream fails, the member is removed, or Holdfast has taken over.
     pub async fn receive(mut self) -> Result<Infallible, RequestError> {
         tokio::select! {
@@ -87,7 +88,7 @@ async fn receive_all(
     Err(RequestError::Ended)
 }
 
-impl Drop for Streams<'_> {
+impl Drop for EtcdStreams<'_> {
     fn drop(&mut self) {
         self.peers.connected().remove(&self.member);
         self.peers.shared.count_active(self.member, false);

@@ -14,7 +14,7 @@ use prost::Message;
 use tokio::task::JoinSet;
 
 use super::client::TIMEOUT;
-use super::{Client, EtcdPeers, RequestError};
+use super::{EtcdConnection, EtcdPeers, RequestError};
 
 /// Limit for the requests in progress, each of which needs a connection.
 const CONNECTIONS_MAX: usize = 64;
@@ -26,7 +26,7 @@ const WAITING_MAX: usize = 100_000;
 type Id = (u64, u64);
 
 /// A response, and its connection for the next request.
-type CallResult = Result<(Client, PeerResponse), RequestError>;
+type CallResult = Result<(EtcdConnection, PeerResponse), RequestError>;
 
 /// The requests to one member.
 pub struct LeaseRequests {
@@ -35,7 +35,7 @@ pub struct LeaseRequests {
     waiting: BTreeMap<Id, PeerRequest>,
     sent: BTreeSet<Id>,
     calls: JoinSet<(Id, CallResult)>,
-    idle: Vec<Client>,
+    idle: Vec<EtcdConnection>,
 }
 
 impl LeaseRequests {
@@ -80,7 +80,12 @@ impl LeaseRequests {
     }
 }
 
-async fn call(peers: Arc<EtcdPeers>, to: MemberId, idle: Option<Client>, request: PeerRequest) -> CallResult {
+async fn call(
+    peers: Arc<EtcdPeers>,
+    to: MemberId,
+    idle: Option<EtcdConnection>,
+    request: PeerRequest,
+) -> CallResult {
     let mut client = match idle {
         Some(client) => client,
         None => peers.client(to).await?,
@@ -103,7 +108,7 @@ async fn call(peers: Arc<EtcdPeers>, to: MemberId, idle: Option<Client>, request
 
 /// etcd responds when it has applied all entries that it knows to be committed. `None`: there is no such lease.
 pub async fn look_up(
-    client: &mut Client,
+    client: &mut EtcdConnection,
     id: LeaseId,
     keys: bool,
 ) -> Result<Option<pb::LeaseTimeToLiveResponse>, RequestError> {
@@ -114,7 +119,7 @@ pub async fn look_up(
 
 /// `None`: there is no such lease.
 async fn post<T: Message + Default>(
-    client: &mut Client,
+    client: &mut EtcdConnection,
     path: &str,
     request: impl Message,
 ) -> Result<Option<T>, RequestError> {

@@ -37,7 +37,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 const REPEATS_MAX: u32 = 60;
 
 #[derive(Debug)]
-pub struct Snapshots {
+pub struct EtcdSnapshots {
     directory: PathBuf,
     /// The number of snapshots so far. It is locked while one is received.
     count: Arc<Mutex<u64>>,
@@ -48,9 +48,9 @@ pub struct Snapshots {
 /// A part of the translation, and whether it is the last one.
 type Part = (Bytes, bool);
 
-impl Snapshots {
-    pub fn new(directory: PathBuf) -> Snapshots {
-        Snapshots { directory, count: Arc::default(), acknowledged: watch::Sender::default() }
+impl EtcdSnapshots {
+    pub fn new(directory: PathBuf) -> EtcdSnapshots {
+        EtcdSnapshots { directory, count: Arc::default(), acknowledged: watch::Sender::default() }
     }
 
     pub fn on_ack(&self, transfer: u64, next: u64) {

@@ -24,19 +24,19 @@ use crate::readers::OnlyCall;
 const FRAME_HEADER_BYTES: usize = 5;
 
 /// The sender of an HTTP request, as the services see it.
-pub struct Caller {
+pub struct HttpCaller {
     metadata: HeaderMap,
     extensions: http::Extensions,
     /// Whether a long message is sent as one chunk or websocket frame, which begins with its length.
     needs_lengths: bool,
 }
 
-impl Caller {
+impl HttpCaller {
     /// Errors: a header that is no valid metadata.
-    pub fn of<B>(request: &http::Request<B>) -> Result<Caller, Status> {
+    pub fn of<B>(request: &http::Request<B>) -> Result<HttpCaller, Status> {
         let extensions = passed_extensions(request);
         let needs_lengths = request.version() == http::Version::HTTP_11;
-        Ok(Caller { metadata: metadata(request.headers())?, extensions, needs_lengths })
+        Ok(HttpCaller { metadata: metadata(request.headers())?, extensions, needs_lengths })
     }
 
     pub fn connection(&self) -> Option<&Connection> {
@@ -60,7 +60,7 @@ pub fn passed_extensions<B>(request: &http::Request<B>) -> http::Extensions {
 }
 
 /// Calls a method. `frames` contains the requests as gRPC frames.
-pub async fn call<S, B>(mut services: S, method: &Method, caller: Caller, frames: Body) -> Replies
+pub async fn call<S, B>(mut services: S, method: &Method, caller: HttpCaller, frames: Body) -> Replies
 where
     S: Service<http::Request<Body>, Response = http::Response<B>, Error = std::convert::Infallible>,
     B: HttpBody<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,

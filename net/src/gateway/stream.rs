@@ -117,17 +117,17 @@ impl ValueScanner {
 }
 
 /// Responses as lines `{"result":...}`, possibly followed by one line `{"error":...}`.
-pub struct Lines {
+pub struct JsonLines {
     replies: Replies,
     request_error: RequestError,
     texts: LongTexts,
     has_ended: bool,
 }
 
-impl Lines {
+impl JsonLines {
     /// Long lines are announced to `texts`.
-    pub fn new(replies: Replies, request_error: RequestError, texts: LongTexts) -> Lines {
-        Lines { replies, request_error, texts, has_ended: false }
+    pub fn new(replies: Replies, request_error: RequestError, texts: LongTexts) -> JsonLines {
+        JsonLines { replies, request_error, texts, has_ended: false }
     }
 
     /// Returns the first line or its first part, if there is any, and the status code of the HTTP response.

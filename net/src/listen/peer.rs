@@ -18,7 +18,7 @@ use super::connection_limit::ConnectionLimit;
 use super::http_router::{PlainHttp, Response, is_grpc, respond_plainly};
 use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
-use super::socket::{Options, Security, serve};
+use super::socket::{PortSecurity, SocketOptions, serve};
 use crate::from_etcd::EtcdPeers;
 use crate::peer::{PROTOCOL, PeerService, RECEIVE_BYTES_MAX, WaitingHost};
 
@@ -31,7 +31,7 @@ const CONNECTIONS_MAX: usize = 64;
 
 /// Serves peer ports until `closed` is true.
 pub async fn serve_peers(
-    listeners: Vec<(Listener, Security)>,
+    listeners: Vec<(Listener, PortSecurity)>,
     service: PeerService,
     plain: PlainHttp,
     closed: watch::Receiver<bool>,
@@ -56,19 +56,19 @@ pub async fn serve_peers(
 }
 
 /// Reports to other hosts why this one runs no member, until the future is dropped.
-pub async fn serve_waiting_host(listeners: Vec<(Listener, Security)>, host: WaitingHost) -> Infallible {
+pub async fn serve_waiting_host(listeners: Vec<(Listener, PortSecurity)>, host: WaitingHost) -> Infallible {
     let each = |(listener, security)| serve(listener, security, host.clone(), options(), pending());
     join_all(listeners.into_iter().map(each)).await;
     pending().await
 }
 
-fn options() -> Options {
-    Options {
+fn options() -> SocketOptions {
+    SocketOptions {
         connection_limit: ConnectionLimit::new(CONNECTIONS_MAX),
         keepalive_interval: Duration::from_secs(10),
         keepalive_timeout: Duration::from_secs(5),
         grace: Duration::ZERO,
-        ..Options::default()
+        ..SocketOptions::default()
     }
 }
 

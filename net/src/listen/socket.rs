@@ -71,7 +71,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Settings of a client port, with the flags that set them.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct SocketOptions {
     /// The limit of open connections.
     pub connection_limit: ConnectionLimit,
     /// `--max-concurrent-streams`: limit of the calls in flight on a connection; 0 means no limit, as in etcd.
@@ -86,7 +86,7 @@ pub struct Options {
     pub disconnections: Option<mpsc::UnboundedSender<Remote>>,
 }
 
-impl Options {
+impl SocketOptions {
     /// The interval and the timeout to use.
     fn keepalive(&self) -> (Duration, Duration) {
         match (self.keepalive_interval, self.keepalive_timeout) {
@@ -96,9 +96,9 @@ impl Options {
     }
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for SocketOptions {
+    fn default() -> SocketOptions {
+        SocketOptions {
             connection_limit: ConnectionLimit::default(),
             streams_max: u32::MAX,
             keepalive_interval: KEEPALIVE_INTERVAL,
@@ -111,14 +111,14 @@ impl Default for Options {
 
 /// Whether a port uses TLS.
 #[derive(Clone, Debug)]
-pub enum Security {
+pub enum PortSecurity {
     Plain,
     Tls(Arc<Acceptor>),
     /// The first byte of each connection determines whether it uses TLS.
     Both(Arc<Acceptor>),
 }
 
-impl Security {
+impl PortSecurity {
     async fn open_unless_closed(
         self,
         socket: Socket,
@@ -137,15 +137,15 @@ impl Security {
     async fn open(self, socket: Socket, remote: Remote) -> Option<OpenConnection> {
         let plain = |socket| Some(OpenConnection { stream: Stream::Plain(socket), remote, over_tls: None });
         let acceptor = match self {
-            Security::Plain => return plain(socket),
-            Security::Both(acceptor) => {
+            PortSecurity::Plain => return plain(socket),
+            PortSecurity::Both(acceptor) => {
                 if Acceptor::is_tls(&socket).await.ok()? {
                     acceptor
                 } else {
                     return plain(socket);
                 }
             }
-            Security::Tls(acceptor) => acceptor,
+            PortSecurity::Tls(acceptor) => acceptor,
         };
         let own = Arc::clone(&acceptor);
         let stream = handshakes::run(remote, async move { own.accept(socket, remote).await }).await??;
@@ -168,17 +168,17 @@ type Router = Arc<dyn Fn(http::Request<Incoming>) -> Call + Send + Sync>;
 /// What the connections of a port share on one thread.
 struct Port {
     router: Router,
-    options: Options,
+    options: SocketOptions,
     turns: Turns,
 }
 
 /// Serves a port until `closed` completes. After that it accepts no connections or calls, waits for the calls in
-/// progress, and closes the remaining connections after `Options::grace`.
+/// progress, and closes the remaining connections after `SocketOptions::grace`.
 pub async fn serve<S, B>(
     listener: Listener,
-    security: Security,
+    security: PortSecurity,
     router: S,
-    options: Options,
+    options: SocketOptions,
     closed: impl Future<Output = ()> + Send,
 ) where
     S: Service<http::Request<Incoming>, Response = http::Response<B>, Error = Infallible>,
@@ -198,9 +198,9 @@ pub async fn serve<S, B>(
 /// which is compiled last and takes longest.
 fn serve_boxed(
     listener: Listener,
-    security: Security,
+    security: PortSecurity,
     router: Router,
-    options: Options,
+    options: SocketOptions,
     closed: BoxFuture<'_, ()>,
 ) -> BoxFuture<'_, ()> {
     Box::pin(serve_router(listener, security, router, options, closed))
@@ -208,9 +208,9 @@ fn serve_boxed(
 
 async fn serve_router(
     listener: Listener,
-    security: Security,
+    security: PortSecurity,
     router: Router,
-    options: Options,
+    options: SocketOptions,
     mut closed: BoxFuture<'_, ()>,
 ) {
     let port = Arc::new(Port { router, options, turns: Turns::default() });
@@ -229,7 +229,7 @@ async fn serve_router(
             }
             (accepted, permit) = accept_with_permit(&listener, &options.connection_limit) => match accepted {
                 Ok((socket, remote)) => {
-                    let has_tls = !matches!(security, Security::Plain);
+                    let has_tls = !matches!(security, PortSecurity::Plain);
                     let memory = options.connection_limit.memory.open(origin_of(remote), has_tls);
                     let admission = Admission { _permit: permit, memory };
                     // Without the box, the task would keep the memory of a handshake as long as the connection.
@@ -258,7 +258,7 @@ async fn accept_with_permit(
     (listener.accept().await, permit)
 }
 
-fn builder(options: &Options, calls: Calls) -> Builder<Calls> {
+fn builder(options: &SocketOptions, calls: Calls) -> Builder<Calls> {
     let keepalive = options.keepalive();
     let mut builder = Builder::new(calls);
     builder

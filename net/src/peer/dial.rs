@@ -28,7 +28,7 @@ use super::outbox::Outbox;
 use super::receive::{LastReceived, MessageReceiver};
 use super::transport::{ConnectError, Target};
 use super::{
-    ConnectionKind, FRAME_BYTES_MAX, Failure, PeerEvent, PeerNote, RECEIVE_BYTES_MAX, REPORT_AFTER,
+    ConnectionKind, DialFailure, FRAME_BYTES_MAX, PeerEvent, PeerNote, RECEIVE_BYTES_MAX, REPORT_AFTER,
     REPORT_EVERY, Shared,
 };
 #[cfg(not(madsim))]
@@ -157,7 +157,7 @@ async fn keep_connected(mut dial: Dial) {
                 (take_pause(&mut next_pause, is_port_closed), why)
             }
         };
-        let failure = Failure { url, why };
+        let failure = DialFailure { url, why };
         if failures == 1 {
             report_at = Instant::now() + REPORT_AFTER;
         } else if Instant::now() >= report_at {
@@ -204,7 +204,7 @@ impl Dial {
 
     /// Reports that the member has been unreachable for some time. Connections for snapshots are not reported: they are
     /// opened only when there is a snapshot to send, so failed attempts do not show how long the member is unreachable.
-    fn report_unreachable(&self, failure: &Failure) {
+    fn report_unreachable(&self, failure: &DialFailure) {
         if self.kind == ConnectionKind::Messages {
             let note = PeerNote::Unreachable { member: self.member, failure: failure.clone() };
             self.shared.report(PeerEvent::Note(note));
@@ -212,7 +212,7 @@ impl Dial {
     }
 
     /// Records a failure. `is_lost`: messages in flight were lost with a connection.
-    fn fail(&self, failure: Failure, is_lost: bool) {
+    fn fail(&self, failure: DialFailure, is_lost: bool) {
         let is_cut_off = self.outbox.on_connect_failed(failure);
         if self.kind == ConnectionKind::Messages && (is_cut_off || is_lost) {
             self.shared.metrics.sent_failures.with_label_values(&[&hex(self.member)]).inc();
@@ -345,7 +345,7 @@ impl Dial {
             };
             LastReceived::update(&last_received, frame.probe);
             if let Some(Unreachable { url, why }) = frame.unreachable {
-                let failure = Failure { url, why };
+                let failure = DialFailure { url, why };
                 self.shared.report(PeerEvent::UnreachableFrom { from: self.member, failure });
             }
             if let Err(why) = receiver.check_introduction(frame.hello) {

@@ -20,7 +20,7 @@ use tonic::Request;
 use super::error::PeerRequestError;
 use super::transport::PeerTransport;
 #[cfg(not(madsim))]
-use crate::from_etcd::{Client, RequestError, is_etcd};
+use crate::from_etcd::{EtcdConnection, RequestError, is_etcd};
 
 /// The metadata with the id of the member that asks, in hexadecimal.
 const ASKER_KEY: &str = "holdfast-asking-member";
@@ -93,7 +93,7 @@ pub async fn request_members(
 
 #[cfg(not(madsim))]
 async fn request_from_etcd(transport: &PeerTransport, url: &str) -> Result<MemberList, RequestError> {
-    let mut client = Client::connect(transport, url).await?;
+    let mut client = EtcdConnection::connect(transport, url).await?;
     client.version().await?;
     client.members().await
 }

@@ -8,7 +8,7 @@ use holdfast_core::peer::PeerMessage;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::{ConnectionKind, Failure};
+use super::{ConnectionKind, DialFailure};
 
 /// Limits of the queued bytes. That for messages holds 1.5 seconds of 20,000 small puts a second, so that no message is
 /// lost if the other member pauses for a moment. That for snapshots is twice what the leader has in flight.
@@ -60,7 +60,7 @@ impl Outboxes {
 
     /// Why the last attempt to connect failed. Each failure is returned once. A connection for snapshots can fail while
     /// one for messages is open.
-    pub fn take_failure(&self) -> Option<Failure> {
+    pub fn take_failure(&self) -> Option<DialFailure> {
         let messages = self.messages.take_failure();
         let snapshots = self.snapshots.take_failure();
         messages.or(snapshots)
@@ -94,7 +94,7 @@ struct Queue {
     /// has opened a connection.
     is_down: bool,
     /// Why the last attempt to connect failed, if that was not reported yet.
-    failure: Option<Failure>,
+    failure: Option<DialFailure>,
     /// The last attempt to connect found that no process listens.
     is_port_closed: bool,
     /// That of the last probe on the open connection.
@@ -260,7 +260,7 @@ impl Outbox {
 
     /// Records that this member cannot open a connection. If the other member has not opened one either, drops all
     /// messages, as well as further ones until `begin_attempt`, and returns true.
-    pub fn on_connect_failed(&self, failure: Failure) -> bool {
+    pub fn on_connect_failed(&self, failure: DialFailure) -> bool {
         let mut queue = self.queue();
         (queue.is_down, queue.failure) = (true, Some(failure));
         let is_cut_off = queue.accepted.is_empty();
@@ -331,7 +331,7 @@ impl Outbox {
         self.queue().is_down = true;
     }
 
-    fn take_failure(&self) -> Option<Failure> {
+    fn take_failure(&self) -> Option<DialFailure> {
         self.queue().failure.take()
     }
 
@@ -444,8 +444,8 @@ mod tests {
         })
     }
 
-    fn failure() -> Failure {
-        Failure { url: "http://a:1".to_owned(), why: "connection refused".to_owned() }
+    fn failure() -> DialFailure {
+        DialFailure { url: "http://a:1".to_owned(), why: "connection refused".to_owned() }
     }
 
     #[tokio::test]

@@ -51,7 +51,7 @@ mod real {
     use std::time::Duration;
 
     use holdfast_api::dial;
-    use holdfast_api::tls::{Connector, Socket, Stream};
+    use holdfast_api::tls::{Socket, Stream, TlsDialer};
     use holdfast_core::url::{Scheme, Url};
     use http::Uri;
     use hyper_util::rt::TokioIo;
@@ -69,7 +69,7 @@ mod real {
     #[derive(Clone, Debug, Default)]
     pub struct PeerTransport {
         /// `None`: only URLs without TLS can be reached.
-        tls: Option<Arc<Connector>>,
+        tls: Option<Arc<TlsDialer>>,
         /// The local address of connections; `None`: the system chooses one.
         local: Option<IpAddr>,
         /// Proxies in front of other members, by peer URL; `None`: members are reached directly.
@@ -106,7 +106,7 @@ mod real {
     }
 
     impl PeerTransport {
-        pub fn secure(connector: Connector) -> PeerTransport {
+        pub fn secure(connector: TlsDialer) -> PeerTransport {
             PeerTransport { tls: Some(Arc::new(connector)), ..PeerTransport::default() }
         }
 

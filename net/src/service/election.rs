@@ -20,7 +20,7 @@ use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
 use super::call_options::{CallOptions, LimitedStream};
-use super::session::{Prefix, Session, SingleWatch, first_kv, get, is_created_at, put};
+use super::session::{CallerSession, Prefix, SingleWatch, first_kv, get, is_created_at, put};
 use crate::core_handle::CoreHandle;
 
 const NOT_LEADER: &str = "election: not leader";
@@ -42,10 +42,10 @@ impl ElectionService {
     }
 
     /// Checks the metadata of a call and creates its session.
-    async fn open<T>(&self, request: Request<T>) -> Result<(CallOptions, Session, T), Status> {
+    async fn open<T>(&self, request: Request<T>) -> Result<(CallOptions, CallerSession, T), Status> {
         let (metadata, extensions, message) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata).await?;
-        Ok((options, Session::new(&self.core_handle, &metadata, &extensions), message))
+        Ok((options, CallerSession::new(&self.core_handle, &metadata, &extensions), message))
     }
 }
 
@@ -124,7 +124,10 @@ fn describe(core_handle: &CoreHandle, header: core::Header, kv: KeyValue) -> pb:
 }
 
 /// Adds a candidate and waits until it is elected. If the caller disconnects before that, the key is deleted.
-async fn campaign(session: &Session, message: pb::CampaignRequest) -> Result<pb::CampaignResponse, Status> {
+async fn campaign(
+    session: &CallerSession,
+    message: pb::CampaignRequest,
+) -> Result<pb::CampaignResponse, Status> {
     let lease = session.lease(message.lease).await?;
     let prefix = Prefix::of(&message.name);
     let key = prefix.key(lease);
@@ -159,7 +162,7 @@ async fn campaign(session: &Session, message: pb::CampaignRequest) -> Result<pb:
 
 /// Sets the value of a leader, if the leader's key still has the create revision `created`.
 async fn proclaim(
-    session: &Session,
+    session: &CallerSession,
     (key, created): (&Bytes, i64),
     value: Bytes,
     lease: LeaseId,
@@ -186,7 +189,7 @@ fn resignation(key: &Bytes, created: i64) -> core::TxnRequest {
 
 /// Follows the leaders of an election.
 struct Observer {
-    session: Session,
+    session: CallerSession,
     prefix: Prefix,
     /// A watch of the key of the last leader that was sent. `None`: the current leader is unknown.
     watch: Option<SingleWatch>,

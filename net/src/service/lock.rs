@@ -9,7 +9,7 @@ use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
 use super::call_options::CallOptions;
-use super::session::{Prefix, Session, first_kv, get, is_created_at, put};
+use super::session::{CallerSession, Prefix, first_kv, get, is_created_at, put};
 use crate::core_handle::CoreHandle;
 
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -31,7 +31,7 @@ impl pb::lock_server::Lock for LockService {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata).await?;
-        let session = Session::new(&self.core_handle, &metadata, &extensions);
+        let session = CallerSession::new(&self.core_handle, &metadata, &extensions);
         let (header, key) = options.run_call(&self.core_handle, lock(&session, message)).await?;
         let header = Some(convert::header(self.core_handle.identity(), header));
         Ok(Response::new(pb::LockResponse { header, key }))
@@ -44,7 +44,7 @@ impl pb::lock_server::Lock for LockService {
     ) -> Result<Response<pb::UnlockResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata).await?;
-        let session = Session::new(&self.core_handle, &metadata, &extensions);
+        let session = CallerSession::new(&self.core_handle, &metadata, &extensions);
         let header = options.run_call(&self.core_handle, session.delete(message.key)).await?;
         let header = Some(convert::header(self.core_handle.identity(), header));
         Ok(Response::new(pb::UnlockResponse { header }))
@@ -53,7 +53,7 @@ impl pb::lock_server::Lock for LockService {
 
 /// Adds a key with the prefix of the lock, and waits until all older keys are deleted. If the caller disconnects before
 /// that, the key is deleted.
-async fn lock(session: &Session, message: pb::LockRequest) -> Result<(core::Header, Bytes), Status> {
+async fn lock(session: &CallerSession, message: pb::LockRequest) -> Result<(core::Header, Bytes), Status> {
     let lease = session.lease(message.lease).await?;
     let prefix = Prefix::of(&message.name);
     let key = prefix.key(lease);

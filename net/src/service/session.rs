@@ -31,15 +31,15 @@ const TTL_S: i64 = 60;
 
 /// Sends requests with the credentials of a caller.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub struct CallerSession {
     pub core_handle: CoreHandle,
     credentials: Credentials,
 }
 
-impl Session {
-    pub fn new(core_handle: &CoreHandle, metadata: &MetadataMap, extensions: &Extensions) -> Session {
+impl CallerSession {
+    pub fn new(core_handle: &CoreHandle, metadata: &MetadataMap, extensions: &Extensions) -> CallerSession {
         let core_handle = core_handle.with_origin(origin(extensions));
-        Session { core_handle, credentials: credentials(metadata, extensions) }
+        CallerSession { core_handle, credentials: credentials(metadata, extensions) }
     }
 
     async fn call(&self, request: Request) -> Result<Response, Status> {
@@ -123,7 +123,7 @@ impl Session {
 /// Sends a request when it is dropped, for instance because the caller has disconnected.
 #[derive(Debug)]
 pub struct SendOnDrop<'a> {
-    session: &'a Session,
+    session: &'a CallerSession,
     request: Option<Request>,
 }
 

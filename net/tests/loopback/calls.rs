@@ -2,7 +2,7 @@
 
 use holdfast_core::status;
 use holdfast_net::connection_memory::ConnectionMemory;
-use holdfast_net::listen::{ConnectionLimit, Options};
+use holdfast_net::listen::{ConnectionLimit, SocketOptions};
 use holdfast_net::proto::{etcdserverpb as pb, healthpb};
 use holdfast_net::service::KvService;
 use pb::kv_server::Kv as _;
@@ -89,7 +89,7 @@ async fn lost_leader_ends_the_wait_for_a_turn_if_the_call_requires_one() {
     let memory = ConnectionMemory::default();
     memory.set_share(holdfast_core::memory::ClientShare::UNLIMITED);
     let connection_limit = ConnectionLimit::default().with_memory(&memory);
-    let mut port = Port::open_with(Options { connection_limit, ..Options::default() }).await;
+    let mut port = Port::open_with(SocketOptions { connection_limit, ..SocketOptions::default() }).await;
     let [mut first, mut second] = [port.kv().await, port.kv().await];
     tokio::spawn(async move { first.put(put("hang", vec![0; 500_000])).await });
     assert!(matches!(port.events.recv().await, Some(NodeEvent::Pending(_))));

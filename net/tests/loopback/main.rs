@@ -16,7 +16,7 @@ use fake_node::NodeEvents;
 use holdfast_net::backup::Snapshots;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::journal::Journal;
-use holdfast_net::listen::{HttpRouter, Listener, Options, PlainHttp, Security, serve, whole_body};
+use holdfast_net::listen::{HttpRouter, Listener, PlainHttp, PortSecurity, SocketOptions, serve, whole_body};
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -44,10 +44,10 @@ struct Port {
 
 impl Port {
     async fn open() -> Port {
-        Port::open_with(Options::default()).await
+        Port::open_with(SocketOptions::default()).await
     }
 
-    async fn open_with(options: Options) -> Port {
+    async fn open_with(options: SocketOptions) -> Port {
         let (core_handle, inbox) = CoreHandle::new(fake_node::identity(), None);
         core_handle.set_leader_known(true);
         let (node, events) = fake_node::spawn(inbox);
@@ -56,7 +56,7 @@ impl Port {
         let (close, closed) = oneshot::channel();
         let served = tokio::spawn(serve(
             Listener::Tcp(listener),
-            Security::Plain,
+            PortSecurity::Plain,
             new_router(&core_handle),
             options,
             async {

@@ -10,7 +10,7 @@ use holdfast_core::base::{ClusterId, LogIndex, MemberId};
 use holdfast_core::codec::Encoder;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::{PeerMessage, Proposal, SnapshotChunk};
-use holdfast_net::listen::{Listener, PlainHttp, Security, serve_peers, whole_body};
+use holdfast_net::listen::{Listener, PlainHttp, PortSecurity, serve_peers, whole_body};
 use holdfast_net::peer::{
     ConnectionKind, Dial, Greeting, Introductions, Outbox, Outboxes, PeerEvent, PeerIdentity, PeerMetrics,
     PeerNote, PeerService, PeerTransport, PostResult, REMOVED, Roster, Shared, dial, request_members,
@@ -91,7 +91,7 @@ impl Peer {
         (
             url,
             tokio::spawn(serve_peers(
-                vec![(Listener::Tcp(listener), Security::Plain)],
+                vec![(Listener::Tcp(listener), PortSecurity::Plain)],
                 service,
                 plain,
                 closed,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_net::listen::Options;
+use holdfast_net::listen::SocketOptions;
 use holdfast_net::proto::etcdserverpb as pb;
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -111,7 +111,9 @@ async fn many_cancelled_calls_do_not_end_the_connection() {
 
 #[tokio::test]
 async fn interval_of_zero_does_not_cause_constant_pings() {
-    let port = Port::open_with(Options { keepalive_interval: Duration::ZERO, ..Options::default() }).await;
+    let port =
+        Port::open_with(SocketOptions { keepalive_interval: Duration::ZERO, ..SocketOptions::default() })
+            .await;
     let mut socket = connect(&port).await;
     let ping = async { while next(&mut socket).await.0 != PING {} };
     timeout(WRONG_FRAME_TIMEOUT, ping).await.expect_err("a ping has arrived");

@@ -25,15 +25,15 @@ use bytes::Bytes;
 use holdfast_api::go::system::error_text;
 use holdfast_archive::link::{BaseFile, Link};
 use holdfast_archive::names::{GENERATIONS, LinkName, Name, RESTORES};
-use holdfast_archive::objects::{BaseState, Fault, Objects, ReadError, Visit};
+use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects, Visit};
 use holdfast_etcd_files::backup::{CheckError, read_checked};
 use tokio::task::spawn_blocking;
 
 use self::directory::Directory;
-use self::progress::Progress;
+use self::progress::ReadProgress;
 use self::s3::{Patience, S3};
-use self::seal::{Key, OpenError};
-use self::store::Store;
+use self::seal::{Key, UnsealError};
+use self::store::ArchiveStore;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::Flag;
 use crate::exit::{CommandResult, Exit};
@@ -53,11 +53,11 @@ const PROBE: &str = "restores/probe";
 pub struct Archive {
     /// As the user has written it.
     target: String,
-    store: Arc<dyn Store>,
+    store: Arc<dyn ArchiveStore>,
     key: Option<Arc<Key>>,
     /// Where snapshots wait for their upload.
     scratch: PathBuf,
-    progress: Option<Arc<Progress>>,
+    progress: Option<Arc<ReadProgress>>,
     /// The caller of this `run` has dropped its future.
     is_abandoned: Arc<AtomicBool>,
 }
@@ -81,7 +81,7 @@ impl Archive {
     /// Like `open`, for a command that cannot try again later. It reports long reads on standard error.
     pub fn open_for_reading(parsed: &ParsedArgs, target: &OsStr) -> Result<Archive, Exit> {
         let archive = Archive::open_with(parsed, target, Patience::Long)?;
-        Ok(Archive { progress: Some(Arc::new(Progress::new())), ..archive })
+        Ok(Archive { progress: Some(Arc::new(ReadProgress::new())), ..archive })
     }
 
     fn open_with(parsed: &ParsedArgs, target: &OsStr, patience: Patience) -> Result<Archive, Exit> {
@@ -89,7 +89,7 @@ impl Archive {
             parsed.is_on_command_line(ENCRYPTION_KEY_FILE).then(|| parsed.os_text(ENCRYPTION_KEY_FILE));
         let key = key_file.map(|path| Key::read(path.as_ref())).transpose()?.map(Arc::new);
         let text = target.to_string_lossy().trim_end_matches('/').to_owned();
-        let store: Arc<dyn Store> = if is_url(target) {
+        let store: Arc<dyn ArchiveStore> = if is_url(target) {
             Arc::new(S3::open(&text, parsed.get(S3_INSTANCE_CREDENTIALS), patience)?)
         } else {
             Arc::new(Directory::open(target.as_ref())?)
@@ -146,13 +146,13 @@ impl Archive {
     }
 
     /// Returns false if the object exists.
-    pub fn create(&self, name: Name, bytes: &[u8]) -> Result<bool, ReadError> {
+    pub fn create(&self, name: Name, bytes: &[u8]) -> Result<bool, ObjectReadError> {
         let path = name.to_string();
         let packed = seal::pack(self.key.as_deref(), &path, bytes);
         packed.and_then(|packed| self.store.create(&path, packed.into())).map_err(self.failed("create", name))
     }
 
-    pub(crate) fn upload(&self, name: Name, mut snapshot: &File) -> Result<(), ReadError> {
+    pub(crate) fn upload(&self, name: Name, mut snapshot: &File) -> Result<(), ObjectReadError> {
         let path = name.to_string();
         let uploaded = snapshot.rewind().and_then(|()| {
             let Some(key) = &self.key else { return self.store.upload(&path, snapshot) };
@@ -164,7 +164,7 @@ impl Archive {
         uploaded.map_err(self.failed("write", name))
     }
 
-    pub(crate) fn remove(&self, names: &[Name]) -> Result<(), ReadError> {
+    pub(crate) fn remove(&self, names: &[Name]) -> Result<(), ObjectReadError> {
         for name in names {
             match self.store()?.remove(&name.to_string()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -174,31 +174,37 @@ impl Archive {
         Ok(())
     }
 
-    fn store(&self) -> Result<&dyn Store, ReadError> {
+    fn store(&self) -> Result<&dyn ArchiveStore, ObjectReadError> {
         if self.is_abandoned.load(Ordering::Relaxed) {
-            return Err(ReadError::Unavailable("the work was abandoned".to_owned()));
+            return Err(ObjectReadError::Unavailable("the work was abandoned".to_owned()));
         }
         Ok(&*self.store)
     }
 
-    fn failed(&self, action: &str, name: impl std::fmt::Display) -> impl FnOnce(io::Error) -> ReadError {
+    fn failed(
+        &self,
+        action: &str,
+        name: impl std::fmt::Display,
+    ) -> impl FnOnce(io::Error) -> ObjectReadError {
         move |error| {
-            ReadError::Unavailable(format!("{action} {}/{name}: {}", self.target, error_text(&error)))
+            ObjectReadError::Unavailable(format!("{action} {}/{name}: {}", self.target, error_text(&error)))
         }
     }
 
-    fn unread(&self, name: Name, error: impl Into<OpenError>) -> ReadError {
+    fn unread(&self, name: Name, error: impl Into<UnsealError>) -> ObjectReadError {
         match error.into() {
-            OpenError::Io(error) if error.kind() == io::ErrorKind::NotFound => Fault::Missing.of(name),
+            UnsealError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
+                ObjectFault::Missing.of(name)
+            }
             // S3 also denies access to an object in cold storage. An uploader waits for that to end.
-            OpenError::Io(error)
+            UnsealError::Io(error)
                 if error.kind() == io::ErrorKind::PermissionDenied && self.progress.is_some() =>
             {
-                ReadError::Unreadable(self.failed("read", name)(error).to_string())
+                ObjectReadError::Unreadable(self.failed("read", name)(error).to_string())
             }
-            OpenError::Io(error) => self.failed("read", name)(error),
-            OpenError::Altered => Fault::Altered.of(name),
-            OpenError::Key(why) => ReadError::Unreadable(format!("{}/{name} {why}", self.target)),
+            UnsealError::Io(error) => self.failed("read", name)(error),
+            UnsealError::Altered => ObjectFault::Altered.of(name),
+            UnsealError::Key(why) => ObjectReadError::Unreadable(format!("{}/{name} {why}", self.target)),
         }
     }
 
@@ -209,15 +215,15 @@ impl Archive {
     }
 
     /// Returns a base as a plain local file.
-    fn fetch(&self, name: Name) -> Result<File, ReadError> {
+    fn fetch(&self, name: Name) -> Result<File, ObjectReadError> {
         let fetched = self.store()?.fetch(&name.to_string(), &|bytes| self.count(name, bytes));
-        let file = fetched.map_err(OpenError::Io).and_then(|file| self.unsealed(name, file));
+        let file = fetched.map_err(UnsealError::Io).and_then(|file| self.unsealed(name, file));
         file.map_err(|error| self.unread(name, error))
     }
 
-    fn unsealed(&self, name: Name, file: File) -> Result<File, OpenError> {
+    fn unsealed(&self, name: Name, file: File) -> Result<File, UnsealError> {
         let Some(key) = &self.key else {
-            return if seal::is_sealed(&file) { Err(OpenError::Key(seal::NEEDS_KEY)) } else { Ok(file) };
+            return if seal::is_sealed(&file) { Err(UnsealError::Key(seal::NEEDS_KEY)) } else { Ok(file) };
         };
         let plain = self.scratch_file()?;
         key.open(&name.to_string(), file, &plain)?;
@@ -226,7 +232,7 @@ impl Archive {
 }
 
 impl Objects for Archive {
-    fn list(&self) -> Result<Vec<Name>, ReadError> {
+    fn list(&self) -> Result<Vec<Name>, ObjectReadError> {
         let mut names = Vec::new();
         for directory in [GENERATIONS, RESTORES] {
             let listed = self.store()?.list(directory).map_err(self.failed("list", directory))?;
@@ -235,7 +241,7 @@ impl Objects for Archive {
         Ok(names)
     }
 
-    fn link(&self, link: LinkName) -> Result<Link, ReadError> {
+    fn link(&self, link: LinkName) -> Result<Link, ObjectReadError> {
         let name = Name::Link(link);
         let path = name.to_string();
         let packed = self.store()?.read(&path).map_err(|error| self.unread(name, error))?;
@@ -245,22 +251,22 @@ impl Objects for Archive {
         Link::decode(link, bytes.into())
     }
 
-    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ReadError>> {
+    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ObjectReadError>> {
         thread::scope(|scope| {
             let reads: Vec<_> = names.iter().map(|name| scope.spawn(|| self.link(*name))).collect();
             reads.into_iter().map(|read| read.join().expect("a read does not panic")).collect()
         })
     }
 
-    fn base(&self, generation: u32, base: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
+    fn base(&self, generation: u32, base: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ObjectReadError> {
         let name = Name::Base { generation, name: base.name };
         match read_checked(&self.fetch(name)?, visit) {
             Ok(read) if read.hash[..] == base.hash => {
                 Ok(BaseState { backup: read.backup, version: read.version })
             }
-            Ok(_) => Err(Fault::Foreign.of(name)),
+            Ok(_) => Err(ObjectFault::Foreign.of(name)),
             Err(CheckError::File(error)) => Err(self.unread(name, error)),
-            Err(_) => Err(Fault::Altered.of(name)),
+            Err(_) => Err(ObjectFault::Altered.of(name)),
         }
     }
 }

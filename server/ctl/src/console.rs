@@ -39,7 +39,7 @@ const REQUESTS_AT_ONCE: usize = 8;
 /// The members of a lab are on this machine, and its faults should show at once.
 const LAB_TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_millis(500), call: Duration::from_secs(2) };
 
-type Answer = Result<serde_json::Value, failure::Failure>;
+type Answer = Result<serde_json::Value, failure::ConsoleFailure>;
 
 /// A console for one cluster and one user.
 pub struct Console {
@@ -48,14 +48,14 @@ pub struct Console {
     may_write: bool,
     /// The URL of the control port, if the cluster is a lab.
     lab: Option<String>,
-    members: Mutex<cluster::Members>,
+    members: Mutex<cluster::LatestCheck>,
     /// While the cluster has no leader, keys are read from a single member.
     is_leaderless: Cell<bool>,
 }
 
 impl Console {
     pub(crate) fn new(client: Client, timeouts: Timeouts, may_write: bool) -> Console {
-        let members = Mutex::new(cluster::Members::new(client.clone(), timeouts));
+        let members = Mutex::new(cluster::LatestCheck::new(client.clone(), timeouts));
         Console { client, timeouts, may_write, lab: None, members, is_leaderless: Cell::new(false) }
     }
 

@@ -11,7 +11,7 @@ use holdfast_client::{CallError, ConnectError};
 
 /// Exit codes. 0 is success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Code {
+pub enum ExitKind {
     Error = 1,
     BadConnection = 2,
     /// Invalid input for `txn` or `watch`, or keys that `check` would delete.
@@ -31,17 +31,17 @@ pub struct Exit {
 }
 
 impl Exit {
-    pub fn new(code: Code, text: impl fmt::Display) -> Exit {
+    pub fn new(code: ExitKind, text: impl fmt::Display) -> Exit {
         Exit { code: code as u8, text: Some(text.to_string()) }
     }
 
     /// An error with the code 1.
     pub fn error(text: impl fmt::Display) -> Exit {
-        Exit::new(Code::Error, text)
+        Exit::new(ExitKind::Error, text)
     }
 
     pub fn arguments(text: impl fmt::Display) -> Exit {
-        Exit::new(Code::BadArguments, text)
+        Exit::new(ExitKind::BadArguments, text)
     }
 
     /// An error whose text has been printed already.
@@ -60,7 +60,7 @@ pub type CommandResult = Result<(), Exit>;
 
 /// The error with which most commands end if their client cannot be created.
 pub fn bad_connection(error: ConnectError) -> Exit {
-    Exit::new(Code::BadConnection, error)
+    Exit::new(ExitKind::BadConnection, error)
 }
 
 #[cfg(test)]

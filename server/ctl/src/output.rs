@@ -31,13 +31,13 @@ pub use self::auth::{HeaderOnly, PermissionRevoked, RoleGot, UserGot};
 pub use self::cluster::{MemberChange, MemberChanged};
 pub use self::endpoint::{Health, Located};
 pub use self::journal::{Journals, MemberJournal};
-pub use self::lease::{Renewed, Revoked};
+pub use self::lease::{Renewed, RevokedLease};
 pub use self::maintenance::{Downgraded, LeaderMoved};
-pub use self::past::{Changed, Difference};
+pub use self::past::{Changed, RevisionDifference};
 pub(crate) use self::stamps::{BlamePage, StampedHistory};
 use self::table::Table;
 pub use self::watch::kind_name as event_kind;
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::go::json::{self, Object};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,10 +207,10 @@ impl Printer {
         let out = self.lines(response).map_err(|unsupported| match unsupported {
             Unsupported::Format => {
                 let text = format!("{} not supported as output format", self.format.name());
-                Exit::new(Code::BadFeature, text)
+                Exit::new(ExitKind::BadFeature, text)
             }
             Unsupported::Message(name) => {
-                Exit::new(Code::BadFeature, format!("marshal unsupported for type {name}"))
+                Exit::new(ExitKind::BadFeature, format!("marshal unsupported for type {name}"))
             }
         })?;
         print(&out.out)?;

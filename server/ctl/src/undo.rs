@@ -32,18 +32,18 @@ pub struct Write {
     mod_revision: i64,
     then: Option<KeyValue>,
     /// How a live client depends on the key. Such a key is written only if the user asks for it.
-    pub lease_use: Option<LeaseUse>,
+    pub lease_use: Option<LeaseOfUndo>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum LeaseUse {
+pub enum LeaseOfUndo {
     Lock,
     Current,
     Earlier,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Action {
+pub enum UndoAction {
     Create,
     Change,
     Delete,
@@ -59,11 +59,11 @@ impl Write {
         self.mod_revision
     }
 
-    pub fn action(&self) -> Action {
+    pub fn action(&self) -> UndoAction {
         match (self.mod_revision, &self.then) {
-            (_, None) => Action::Delete,
-            (0, _) => Action::Create,
-            _ => Action::Change,
+            (_, None) => UndoAction::Delete,
+            (0, _) => UndoAction::Create,
+            _ => UndoAction::Change,
         }
     }
 
@@ -81,12 +81,12 @@ impl Write {
     }
 }
 
-impl LeaseUse {
+impl LeaseOfUndo {
     pub fn reason(self) -> &'static str {
         match self {
-            LeaseUse::Lock => "A client holds this lock or election, or waits for it.",
-            LeaseUse::Current => "It has a live lease.",
-            LeaseUse::Earlier => "Its earlier lease is still alive.",
+            LeaseOfUndo::Lock => "A client holds this lock or election, or waits for it.",
+            LeaseOfUndo::Current => "It has a live lease.",
+            LeaseOfUndo::Earlier => "Its earlier lease is still alive.",
         }
     }
 }
@@ -105,9 +105,9 @@ pub fn step(key: &[u8], now: Option<&KeyValue>, then: Option<KeyValue>, is_alive
     }
     let lease_use = match (lease_of(now), lease_of(then.as_ref())) {
         (0, 0) => None,
-        (0, _) => Some(LeaseUse::Earlier),
-        (lease, _) if lock_name(key, lease).is_some() => Some(LeaseUse::Lock),
-        _ => Some(LeaseUse::Current),
+        (0, _) => Some(LeaseOfUndo::Earlier),
+        (lease, _) if lock_name(key, lease).is_some() => Some(LeaseOfUndo::Lock),
+        _ => Some(LeaseOfUndo::Current),
     };
     Step::Write(Write { key: key.into(), mod_revision: now.map_or(0, |kv| kv.mod_revision), then, lease_use })
 }

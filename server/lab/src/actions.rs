@@ -14,7 +14,7 @@ use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT, start_all};
 use super::error::{ActionError, OpenError};
 use super::member::LabMember;
 use super::saved::Saved;
-use super::words::{self, Action};
+use super::words::{self, LabAction};
 
 impl Lab {
     /// Does what `holdfast lab do` does, for instance `run("advance 1h")`. Returns what has happened.
@@ -25,26 +25,26 @@ impl Lab {
 
     pub(super) async fn act(&self, text: &str) -> Result<String, ActionError> {
         let done = match words::parse(text)? {
-            Action::Step(step) => {
+            LabAction::Step(step) => {
                 let (mut members, action) = self.wait_until_due(&step).await?;
                 self.perform(&mut members, step.name.as_deref(), action).await?
             }
-            Action::Pause(word) => {
+            LabAction::Pause(word) => {
                 let members = self.members.lock().await;
                 let member = &members[self.find(&members, &word).await?];
                 self.pause(member, None);
                 format!("{} is paused until `heal`", member.name())
             }
-            Action::MoveLeader(word) => self.move_leader(&self.members.lock().await, word).await?,
-            Action::RevokeLease(id) => self.revoke(&self.members.lock().await, id).await?,
-            Action::ExpireLease(id) => self.expire(&self.members.lock().await, id).await?,
-            Action::Elapse(by) => self.elapse(&self.members.lock().await, by).await?,
-            Action::Freeze => self.set_frozen(true),
-            Action::Run => self.set_frozen(false),
-            Action::Save(name) => self.save(&self.members.lock().await, name).await?,
-            Action::Load(name) => self.load(&self.members.lock().await, &name).await?,
-            Action::Reset => self.reset(&mut self.members.lock().await).await?,
-            Action::End => self.end().await?,
+            LabAction::MoveLeader(word) => self.move_leader(&self.members.lock().await, word).await?,
+            LabAction::RevokeLease(id) => self.revoke(&self.members.lock().await, id).await?,
+            LabAction::ExpireLease(id) => self.expire(&self.members.lock().await, id).await?,
+            LabAction::Elapse(by) => self.elapse(&self.members.lock().await, by).await?,
+            LabAction::Freeze => self.set_frozen(true),
+            LabAction::Run => self.set_frozen(false),
+            LabAction::Save(name) => self.save(&self.members.lock().await, name).await?,
+            LabAction::Load(name) => self.load(&self.members.lock().await, &name).await?,
+            LabAction::Reset => self.reset(&mut self.members.lock().await).await?,
+            LabAction::End => self.end().await?,
         };
         self.history.record(&done);
         Ok(done)

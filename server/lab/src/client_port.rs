@@ -8,13 +8,13 @@ use holdfast_api::tls::Remote;
 use holdfast_member::config::ServerConfig;
 use holdfast_member::http::grpc_count::CountCalls;
 use holdfast_member::http::ports::{Port, plain_http};
-use holdfast_member::http::{Endpoints, Surface, Versions};
+use holdfast_member::http::{Endpoints, ReportedVersions, Surface};
 use holdfast_member::metrics::Metrics;
 use holdfast_net::backup::Snapshots;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::gateway::{Access, Gateway};
 use holdfast_net::journal::Journal;
-use holdfast_net::listen::{Bound, HttpRouter, Options, PlainHttp, Security, serve, whole_body};
+use holdfast_net::listen::{Bound, HttpRouter, PlainHttp, PortSecurity, SocketOptions, serve, whole_body};
 use holdfast_net::service::LeaseUse;
 use http::{HeaderValue, header};
 use tokio::sync::{mpsc, oneshot};
@@ -22,7 +22,7 @@ use tower_layer::Layer;
 
 use super::NOTICE;
 use super::clock::Pause;
-use super::holders::{Connections, Holders};
+use super::holders::{Connections, LeaseHolders};
 use super::requests::{Observed, Requests};
 
 /// The end of a connection passes through a few tasks, and each round lets all of them run.
@@ -48,7 +48,7 @@ pub struct Served {
     pub metrics: Metrics,
     pub journal: Journal,
     pub requests: Arc<Requests>,
-    pub holders: Arc<Holders>,
+    pub holders: Arc<LeaseHolders>,
     /// The index of the member.
     pub member: usize,
     /// Resolves when the member can serve clients.
@@ -137,7 +137,7 @@ fn run(
                 port: own_commands.clone(),
             };
             let streams_max = served.config.clients.max_concurrent_streams;
-            let options = Options { streams_max, disconnections: Some(disconnections), ..Options::default() };
+            let options = SocketOptions { streams_max, disconnections: Some(disconnections), ..SocketOptions::default() };
             let listener = bound.try_clone()?.open()?;
             if let Some(ready) = ready.take() {
                 // The receiver is gone if no caller waits.
@@ -146,7 +146,7 @@ fn run(
             tokio::select! {
                 biased;
                 command = next(&mut commands) => Ok(command),
-                () = serve(listener, Security::Plain, services, options, std::future::pending()) => {
+                () = serve(listener, PortSecurity::Plain, services, options, std::future::pending()) => {
                     Ok(PortCommand::Close)
                 }
             }
@@ -159,7 +159,7 @@ fn run(
 
 /// Records which clients use leases, and which disconnect.
 async fn follow_holders(
-    holders: Arc<Holders>,
+    holders: Arc<LeaseHolders>,
     connections: Arc<Connections>,
     mut uses: mpsc::UnboundedReceiver<LeaseUse>,
     mut left: mpsc::UnboundedReceiver<Remote>,
@@ -197,7 +197,7 @@ fn plain(served: &Served) -> PlainHttp {
     let endpoints = Endpoints::new(
         core_handle.clone(),
         metrics.clone(),
-        Versions::of_cluster(),
+        ReportedVersions::of_cluster(),
         config.raft.request_timeout(),
     );
     let versions = endpoints.clone();

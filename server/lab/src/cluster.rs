@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::LabTime;
 use super::error::{ActionError, OpenError};
-use super::history::History;
+use super::history::LabHistory;
 use super::journal::LabJournal;
 use super::links::Links;
 use super::member::{LabMember, Surroundings};
@@ -53,7 +53,7 @@ pub struct Lab {
     pub(super) txn_ops_max: usize,
     /// States of the cluster, by the names under which they were saved.
     pub(super) saved: Mutex<BTreeMap<String, Saved>>,
-    pub history: History,
+    pub history: LabHistory,
     pub(super) scenario: ScenarioRun,
     step_names: sync::Mutex<StepNames>,
     /// The current leader and the one before.
@@ -102,7 +102,7 @@ impl Lab {
         let surroundings = Arc::new(surroundings);
         let members = Mutex::new(members);
         let saved = Mutex::new([("empty".to_owned(), Saved::default())].into());
-        let history = History::new(requests);
+        let history = LabHistory::new(requests);
         let has_ended = watch::Sender::new(false);
         Ok(Lab {
             surroundings,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use holdfast_net::listen::{Bound, Incoming, Options, Security, serve};
+use holdfast_net::listen::{Bound, Incoming, PortSecurity, SocketOptions, serve};
 use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
@@ -44,7 +44,7 @@ fn open(lab: Arc<Lab>, settings: LabSettings) -> io::Result<String> {
     let ended = async move { ended.ended().await };
     let listener = Bound::Tcp(listener).open()?;
     let control = Control { lab, settings };
-    tokio::spawn(serve(listener, Security::Plain, control, Options::default(), ended));
+    tokio::spawn(serve(listener, PortSecurity::Plain, control, SocketOptions::default(), ended));
     Ok(url)
 }
 

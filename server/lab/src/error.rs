@@ -8,14 +8,14 @@ use holdfast_api::go::duration::GoDuration;
 use holdfast_core::base::LeaseId;
 use holdfast_core::status::Status;
 use holdfast_member::config::suggest::{did_you_mean, nearest};
-use holdfast_member::disk::data_dir::Refusal;
+use holdfast_member::disk::data_dir::DirectoryRefusal;
 use holdfast_member::http::ports::PortRefusal;
 use holdfast_member::member::boot::StartError;
 use thiserror::Error;
 
 use super::cluster::PROGRESS_TIMEOUT;
 use super::jumps::YEARS_MAX;
-use super::scenario_file::Unsupported;
+use super::scenario_file::UnsupportedStep;
 use super::scenario_run::StepError;
 use super::settings::MEMBERS_MAX;
 use super::words::WordsError;
@@ -28,7 +28,7 @@ pub enum OpenError {
     #[error("`members` must be a number, not {0}")]
     MembersField(serde_json::Value),
     #[error(transparent)]
-    Flags(#[from] holdfast_member::config::Exit),
+    Flags(#[from] holdfast_member::config::StartRefusal),
     #[error("the flags after `--` are those of the members")]
     FlagsPrint,
     #[error("the highest port is 65535")]
@@ -42,7 +42,7 @@ pub enum OpenError {
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     #[error(transparent)]
-    Directory(#[from] Refusal),
+    Directory(#[from] DirectoryRefusal),
     #[error("{} has the data of {found} members; use --members {found}", directory.display())]
     OtherCluster { directory: PathBuf, found: usize },
     #[error(transparent)]
@@ -60,7 +60,7 @@ pub enum ActionError {
     #[error(transparent)]
     Words(#[from] WordsError),
     #[error(transparent)]
-    Unsupported(#[from] Unsupported),
+    Unsupported(#[from] UnsupportedStep),
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]

@@ -17,15 +17,15 @@ struct Event {
 }
 
 /// The events of a lab, in order.
-pub struct History {
+pub struct LabHistory {
     began: Instant,
     requests: Arc<Requests>,
     events: Mutex<Vec<Event>>,
 }
 
-impl History {
-    pub fn new(requests: Arc<Requests>) -> History {
-        History { began: Instant::now(), requests, events: Mutex::default() }
+impl LabHistory {
+    pub fn new(requests: Arc<Requests>) -> LabHistory {
+        LabHistory { began: Instant::now(), requests, events: Mutex::default() }
     }
 
     /// Time since the lab was started.

@@ -20,18 +20,18 @@ const SLACK: Duration = Duration::from_secs(1);
 
 /// The holders of all leases of a lab.
 #[derive(Debug, Default)]
-pub struct Holders(Mutex<Table>);
+pub struct LeaseHolders(Mutex<Table>);
 
 #[derive(Debug, Default)]
 struct Table {
-    holders: BTreeMap<LeaseId, Holder>,
+    holders: BTreeMap<LeaseId, LeaseHolder>,
     /// The number of holders that were left when silent ones were last removed.
     left_count: usize,
 }
 
 /// The last grant or renewal of a lease.
 #[derive(Debug)]
-struct Holder {
+struct LeaseHolder {
     at: Instant,
     ttl: Duration,
     member: usize,
@@ -58,15 +58,15 @@ pub enum Life {
     Dead,
 }
 
-impl Holders {
+impl LeaseHolders {
     pub fn record(&self, LeaseUse { lease, ttl_s, origin, stream, .. }: LeaseUse, port: &Arc<Connections>) {
         let mut table = self.table();
         let before = table.holders.get(&lease).filter(|_| stream.is_some());
-        let holder = Holder {
+        let holder = LeaseHolder {
             at: Instant::now(),
             ttl: Duration::from_secs(ttl_s.unsigned_abs()),
             member: port.member,
-            interval: before.and_then(Holder::interval_until_now),
+            interval: before.and_then(LeaseHolder::interval_until_now),
             stream,
             port: Arc::downgrade(port),
             has_disconnected: port.flag_of(origin),
@@ -95,7 +95,7 @@ impl Holders {
     }
 }
 
-impl Holder {
+impl LeaseHolder {
     fn interval_until_now(&self) -> Option<Duration> {
         let has_ended_stream = self.stream.as_ref()?.is_closed() && self.port.strong_count() > 0;
         self.interval.max(has_ended_stream.then(|| self.at.elapsed()))
@@ -159,7 +159,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lease_that_is_granted_during_the_wait_has_a_living_holder() {
         let at = Instant::now();
-        let holder = Holder {
+        let holder = LeaseHolder {
             at,
             ttl: Duration::from_secs(60),
             member: 1,

@@ -12,10 +12,10 @@ use holdfast_member::config::{ServerConfig, Url};
 use holdfast_member::disk::RealDisk;
 use holdfast_member::disk::data_dir::DataDir;
 use holdfast_member::disk::durable::FlushMethod;
-use holdfast_member::event::Event;
+use holdfast_member::event::WorkerEvent;
 use holdfast_member::host::Progress;
 use holdfast_member::http::ports::Port;
-use holdfast_member::member::run::{Host, Member, start};
+use holdfast_member::member::run::{Host, StartedMember, start};
 use holdfast_member::metrics::Metrics;
 use holdfast_member::peers::listener::PeerListener;
 use holdfast_net::core_handle::CoreHandle;
@@ -25,7 +25,7 @@ use super::client_port::{ClientPort, PortCommand, Served};
 use super::clock::{LabClock, LabTime, Pause, PendingJump};
 use super::disk::{DiskFaults, LabDisk, MemoryFiles, Storage};
 use super::error::OpenError;
-use super::holders::Holders;
+use super::holders::LeaseHolders;
 use super::journal::LabJournal;
 use super::links::Links;
 use super::requests::Requests;
@@ -42,7 +42,7 @@ pub struct Surroundings {
     pub time: LabTime,
     pub links: Links,
     pub requests: Arc<Requests>,
-    pub holders: Arc<Holders>,
+    pub holders: Arc<LeaseHolders>,
     /// The peer URLs of all members. Nothing listens there: `links` has a proxy for each.
     pub peer_urls: Vec<String>,
 }
@@ -68,7 +68,7 @@ pub struct LabMember {
 
 /// One run of a member, from its start until it is killed.
 struct Run {
-    member: Member,
+    member: StartedMember,
     client_port: ClientPort,
     is_killed: Arc<AtomicBool>,
 }
@@ -179,7 +179,7 @@ impl LabMember {
         self.reconnect_clients();
         run.client_port.close().await;
         // An error means that the core loop has ended already.
-        run.member.events.send(Event::Stop).ok();
+        run.member.events.send(WorkerEvent::Stop).ok();
         run.member.core.ended.await.ok();
     }
 

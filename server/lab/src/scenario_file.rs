@@ -51,7 +51,7 @@ pub enum ScenarioError {
 
 /// What a lab cannot perform in a step.
 #[derive(Debug, thiserror::Error)]
-pub enum Unsupported {
+pub enum UnsupportedStep {
     #[error("only the simulator can wait for `snapshot_at` or `messages`; use `caught_up`")]
     Condition,
     #[error("write how long the member is down: `down` is a time or \"until_started\"")]
@@ -262,12 +262,12 @@ pub fn known(member_count: usize, words: &[&str]) -> Known {
 }
 
 /// Refuses a step that a lab cannot perform, and says what to change.
-pub fn check_step(step: &ScenarioStep) -> Result<(), Unsupported> {
+pub fn check_step(step: &ScenarioStep) -> Result<(), UnsupportedStep> {
     if let When::Once { condition: Condition::SnapshotAt(_) | Condition::Messages { .. }, .. } = &step.when {
-        return Err(Unsupported::Condition);
+        return Err(UnsupportedStep::Condition);
     }
     match &step.action {
-        Action::Crash { down: Down::Random, .. } => Err(Unsupported::RandomDowntime),
+        Action::Crash { down: Down::Random, .. } => Err(UnsupportedStep::RandomDowntime),
         Action::Call { call, .. } => check_request(call),
         Action::Wait
         | Action::Member(_)
@@ -286,15 +286,15 @@ pub fn check_step(step: &ScenarioStep) -> Result<(), Unsupported> {
         | Action::CompactAll(_) => Ok(()),
         other => {
             let mut text = Fields::writer();
-            text.kind(&mut other.clone()).map_err(|error| Unsupported::Unwritable(error.what))?;
-            Err(Unsupported::Action(text.inline()))
+            text.kind(&mut other.clone()).map_err(|error| UnsupportedStep::Unwritable(error.what))?;
+            Err(UnsupportedStep::Action(text.inline()))
         }
     }
 }
 
-fn check_request(call: &StepRequest) -> Result<(), Unsupported> {
+fn check_request(call: &StepRequest) -> Result<(), UnsupportedStep> {
     if call.by != StepUser::Root {
-        return Err(Unsupported::User);
+        return Err(UnsupportedStep::User);
     }
     let Expect::Ok(expected) = &call.expect else { return Ok(()) };
     // The responses to these requests are compared only in some fields. Any other response fails such an expectation.
@@ -311,7 +311,7 @@ fn check_request(call: &StepRequest) -> Result<(), Unsupported> {
         ("ttl", expected.ttl.is_some()),
     ];
     match fields.iter().find(|(field, is_set)| *is_set && !compared.contains(field)) {
-        Some((field, _)) => Err(Unsupported::Field(field)),
+        Some((field, _)) => Err(UnsupportedStep::Field(field)),
         None => Ok(()),
     }
 }

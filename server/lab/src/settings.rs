@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 
 use holdfast_api::text_file::TextFileError;
-use holdfast_member::config::{ReadContext, ServerConfig, StartAction, parse};
+use holdfast_member::config::{FlagContext, ServerConfig, StartAction, parse};
 use holdfast_member::http::ports;
 
 use super::error::OpenError;
@@ -53,7 +53,7 @@ impl LabSettings {
             names.iter().enumerate().map(|(index, name)| format!("{name}={}", peer_url(index))).collect();
         let reason = "members of a lab cannot have a configuration file";
         let no_file = |path: &str| Err(TextFileError::Refused { path: path.to_owned(), reason });
-        let context = ReadContext { read_file: &no_file, ..ReadContext::EMPTY };
+        let context = FlagContext { read_file: &no_file, ..FlagContext::EMPTY };
         let (ports, reservations) = self.client_ports()?;
         let mut configs = Vec::new();
         for (index, (name, port)) in names.iter().zip(ports).enumerate() {

@@ -14,7 +14,7 @@ pub type MemberWord = String;
 
 /// Something that a lab can do.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub enum LabAction {
     /// A fault or a request that scenario files have too.
     Step(Box<ScenarioStep>),
     /// Lasts until `heal`.
@@ -87,28 +87,28 @@ pub fn help() -> String {
 }
 
 /// Reads an action from words such as `pause n1 5s`.
-pub fn parse(text: &str) -> Result<Action, WordsError> {
+pub fn parse(text: &str) -> Result<LabAction, WordsError> {
     let words: Vec<&str> = text.split_whitespace().collect();
     Ok(match words.as_slice() {
-        ["pause", member] => Action::Pause((*member).to_owned()),
-        ["move", "leader"] => Action::MoveLeader(None),
+        ["pause", member] => LabAction::Pause((*member).to_owned()),
+        ["move", "leader"] => LabAction::MoveLeader(None),
         ["move", "leader", member] | ["move", "leader", "to", member] => {
-            Action::MoveLeader(Some((*member).to_owned()))
+            LabAction::MoveLeader(Some((*member).to_owned()))
         }
-        ["revoke", "lease", id] => Action::RevokeLease(read_lease(id)?),
-        ["expire", "lease", id] => Action::ExpireLease(read_lease(id)?),
+        ["revoke", "lease", id] => LabAction::RevokeLease(read_lease(id)?),
+        ["expire", "lease", id] => LabAction::ExpireLease(read_lease(id)?),
         ["elapse", by] => match parse_step(&format!("advance {by}"), &known(MEMBERS_MAX, &[])) {
-            Ok(ScenarioStep { action: Step::Advance(ns), .. }) => Action::Elapse(Duration::from_nanos(ns)),
+            Ok(ScenarioStep { action: Step::Advance(ns), .. }) => LabAction::Elapse(Duration::from_nanos(ns)),
             _ => return Err(refuse(&words, String::new())),
         },
-        ["freeze"] => Action::Freeze,
-        ["run"] => Action::Run,
-        ["save", name] => Action::Save((*name).to_owned()),
-        ["reset"] => Action::Reset,
-        ["end"] => Action::End,
-        ["load", name] => Action::Load((*name).to_owned()),
+        ["freeze"] => LabAction::Freeze,
+        ["run"] => LabAction::Run,
+        ["save", name] => LabAction::Save((*name).to_owned()),
+        ["reset"] => LabAction::Reset,
+        ["end"] => LabAction::End,
+        ["load", name] => LabAction::Load((*name).to_owned()),
         _ => match parse_step(text, &known(MEMBERS_MAX, &words)) {
-            Ok(step) => Action::Step(Box::new(step)),
+            Ok(step) => LabAction::Step(Box::new(step)),
             Err(why) => return Err(refuse(&words, why.to_string())),
         },
     })
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn actions_are_read_from_their_words() {
-        assert!(matches!(parse("isolate leader"), Ok(Action::Step(_))));
+        assert!(matches!(parse("isolate leader"), Ok(LabAction::Step(_))));
         for step in [
             "after 2s kill n1",
             "advance 1h30m",
@@ -155,11 +155,11 @@ mod tests {
             "close connections",
             "compact",
         ] {
-            assert!(matches!(parse(step), Ok(Action::Step(_))), "{step}");
+            assert!(matches!(parse(step), Ok(LabAction::Step(_))), "{step}");
         }
-        assert_eq!(parse(" pause  n1 "), Ok(Action::Pause("n1".to_owned())));
-        assert_eq!(parse("move leader to n2"), Ok(Action::MoveLeader(Some("n2".to_owned()))));
-        assert_eq!(parse("revoke lease 7b"), Ok(Action::RevokeLease(LeaseId(0x7b))));
+        assert_eq!(parse(" pause  n1 "), Ok(LabAction::Pause("n1".to_owned())));
+        assert_eq!(parse("move leader to n2"), Ok(LabAction::MoveLeader(Some("n2".to_owned()))));
+        assert_eq!(parse("revoke lease 7b"), Ok(LabAction::RevokeLease(LeaseId(0x7b))));
     }
 
     #[test]

@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_api::go::system::error_text;
-use holdfast_api::tls::Settings as Tls;
+use holdfast_api::tls::TlsSettings as Tls;
 use rustix::fs::{Access, access};
 
 use crate::config::environment::redacted;
-use crate::config::report::{Problem, Report, names_flag};
+use crate::config::report::{ConfigProblem, ConfigReport, names_flag};
 use crate::config::table::find_any;
 use crate::config::value::{SourceText, ValueSource};
 use crate::config::{
-    self, Checked, ClusterSettings, ClusterState, Discovery, ListenUrls, LogOutput, ReadContext, Reading,
-    Security, ServerConfig, Url,
+    self, Checked, ClusterSettings, ClusterState, Discovery, FlagContext, ListenUrls, LogOutput, Reading,
+    ServerConfig, TlsFlags, Url,
 };
-use crate::disk::data_dir::{Refusal, Survey};
+use crate::disk::data_dir::{ChosenLog, DirectoryRefusal};
 use crate::disk::from_etcd;
 use crate::http::ports::Port;
 use crate::peers::members_file;
@@ -37,7 +37,7 @@ const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a check.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct ConfigFindings {
     /// One line for each problem.
     pub problems: Vec<String>,
     /// One line for each warning.
@@ -47,7 +47,7 @@ pub struct Findings {
 }
 
 /// Checks the settings. `None`: help was requested.
-pub fn check(arguments: &[String], context: &ReadContext<'_>) -> Option<Findings> {
+pub fn check(arguments: &[String], context: &FlagContext<'_>) -> Option<ConfigFindings> {
     let Reading::Settings(checked) = config::read(arguments, context) else { return None };
     let Checked { settings, file, config, mut report } = *checked;
     if file.is_some() && !report.problems.is_empty() && settings.written().next().is_none() {
@@ -64,7 +64,7 @@ pub fn check(arguments: &[String], context: &ReadContext<'_>) -> Option<Findings
         _ => "command line".to_owned(),
     };
     let mut problems: Vec<String> = Vec::new();
-    for Problem { text, .. } in report.problems {
+    for ConfigProblem { text, .. } in report.problems {
         let named = settings.written().filter(|(name, _)| names_flag(&text, name));
         let mut locations: Vec<String> = named.map(|(_, written)| location(written)).collect();
         locations.dedup();
@@ -81,17 +81,17 @@ pub fn check(arguments: &[String], context: &ReadContext<'_>) -> Option<Findings
             shown_settings += &format!("--{name}={text}  # {}\n", location(written));
         }
     }
-    Some(Findings { problems, warnings: report.warnings, settings: shown_settings })
+    Some(ConfigFindings { problems, warnings: report.warnings, settings: shown_settings })
 }
 
 /// Checks certificates, keys and log files.
-fn check_files(config: &ServerConfig, report: &mut Report) {
-    let Security { client, peer, .. } = &config.security;
+fn check_files(config: &ServerConfig, report: &mut ConfigReport) {
+    let TlsFlags { client, peer, .. } = &config.security;
     // The client ports and the peer ports are checked separately, so that a problem of one does not hide those of the
     // other.
-    let only_clients = Security { peer: Tls::default(), ..config.security.clone() };
+    let only_clients = TlsFlags { peer: Tls::default(), ..config.security.clone() };
     let client_urls = ListenUrls { peer_urls: Vec::new(), ..config.listen.clone() };
-    let only_peers = Security { client: Tls::default(), ..config.security.clone() };
+    let only_peers = TlsFlags { client: Tls::default(), ..config.security.clone() };
     let peer_urls = ListenUrls { peer_urls: config.listen.peer_urls.clone(), ..ListenUrls::default() };
     for (security, listen, tls) in [(only_clients, client_urls, client), (only_peers, peer_urls, peer)] {
         // `https` URLs without a certificate have been reported already.
@@ -135,7 +135,7 @@ fn unreadable_files(tls: &Tls) -> Vec<String> {
 }
 
 /// Checks that the addresses to listen on belong to this machine, and that no two flags have the same address.
-fn check_addresses(listen: &ListenUrls, report: &mut Report) {
+fn check_addresses(listen: &ListenUrls, report: &mut ConfigReport) {
     let peers = listen.peer_urls.iter().map(|url| (url, "--listen-peer-urls"));
     let clients = listen.client_urls.iter().map(|url| (url, "--listen-client-urls"));
     let http = listen.client_http_urls.iter().map(|url| (url, "--listen-client-http-urls"));
@@ -161,10 +161,10 @@ fn check_addresses(listen: &ListenUrls, report: &mut Report) {
 }
 
 /// Checks the directories, and also the initial cluster if this member has not started before.
-fn check_data(config: &ServerConfig, report: &mut Report) {
+fn check_data(config: &ServerConfig, report: &mut ConfigReport) {
     let wal_dir = config.storage.wal_dir.as_deref();
-    let survey = Survey::of(&config.storage.data_dir, wal_dir);
-    let is_converted = matches!(survey, Err(Refusal::RealEtcd { .. }))
+    let survey = ChosenLog::of(&config.storage.data_dir, wal_dir);
+    let is_converted = matches!(survey, Err(DirectoryRefusal::RealEtcd { .. }))
         && (config.storage.from_etcd || from_etcd::is_unfinished(&config.storage.data_dir));
     if is_converted && !from_etcd::is_unfinished(&config.storage.data_dir) {
         etcd_directory::check(config, report);

@@ -1,7 +1,7 @@
 //! The server's settings: the flags of etcd 3.7.4 from the command line, the environment or a config file. One table
 //! has all flags.
 //!
-//! `read` is a pure function of the arguments and the `ReadContext`. It returns the settings together with all
+//! `read` is a pure function of the arguments and the `FlagContext`. It returns the settings together with all
 //! problems. Both a start (`parse`) and `check-config` (`crate::check_config`) use it:
 //! - A flag that cannot be parsed causes exit code 2, any other problem exit code 1, as in etcd.
 //! - A flag that switches on a feature that is not supported yet is refused, never ignored.
@@ -49,7 +49,7 @@ pub use clients::ClientSettings;
 pub use clients::PING_INTERVAL_MIN;
 pub use cluster::{ClusterError, ClusterSettings, ClusterState, MemberUrls, parse_initial_cluster};
 pub use command_line::CLIENT_COMMANDS;
-pub use discovery::{Discovery, Service};
+pub use discovery::{Discovery, DiscoveryService};
 pub use help::ETCD_VERSION;
 use holdfast_api::text_file::{self, TextFileError};
 pub use holdfast_core::url::{self, Url};
@@ -60,19 +60,19 @@ pub use machine::default_host;
 pub use memory::MemorySettings;
 pub use monitoring::Monitoring;
 pub use raft::RaftSettings;
-use report::Report;
-pub use security::Security;
+use report::ConfigReport;
+pub use security::TlsFlags;
 pub use server::{Remarks, ServerConfig};
 pub use storage::{RecordingSettings, StorageSettings};
 pub use store::StoreSettings;
 pub(crate) use traces::TraceSettings;
-use value::Settings;
+use value::GivenFlags;
 
 /// Returns this machine's address in its network.
 pub type DefaultHost<'a> = &'a dyn Fn() -> Option<String>;
 
 /// Inputs of `read` besides the arguments.
-pub struct ReadContext<'a> {
+pub struct FlagContext<'a> {
     /// All environment variables.
     pub environment: &'a [(String, String)],
     /// Returns the text of a file, or why it cannot be read.
@@ -81,9 +81,9 @@ pub struct ReadContext<'a> {
     pub default_host: DefaultHost<'a>,
 }
 
-impl ReadContext<'_> {
+impl FlagContext<'_> {
     /// A context without variables, files or an address, so that only the arguments count.
-    pub const EMPTY: ReadContext<'static> = ReadContext {
+    pub const EMPTY: FlagContext<'static> = FlagContext {
         environment: &[],
         read_file: &|path| {
             Err(TextFileError::Refused { path: path.to_owned(), reason: "no file is read here" })
@@ -103,7 +103,7 @@ pub enum StartAction {
 /// Why the program does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("\n"))]
-pub struct Exit {
+pub struct StartRefusal {
     /// The exit code. 2: a flag could not be parsed; the problems and the usage are printed to standard error. 1: any
     /// other problem. It is logged as the `error` of a warning `failed to verify flags`, as in etcd.
     pub code: u8,
@@ -120,23 +120,23 @@ pub(crate) enum Reading {
 
 #[cfg_attr(madsim, expect(dead_code, reason = "only `check-config` reads all fields"))]
 pub(crate) struct Checked {
-    pub settings: Settings,
+    pub settings: GivenFlags,
     /// The path of the config file, if there is one.
     pub file: Option<String>,
     /// The configuration for a start, valid if the report contains no problems. It has no remarks yet.
     pub config: ServerConfig,
-    pub report: Report,
+    pub report: ConfigReport,
 }
 
 /// Parses the settings for a start. `arguments` does not include the program's name.
-pub fn parse(arguments: &[String], context: &ReadContext<'_>) -> Result<StartAction, Exit> {
+pub fn parse(arguments: &[String], context: &FlagContext<'_>) -> Result<StartAction, StartRefusal> {
     let Checked { mut config, report, .. } = match read(arguments, context) {
         Reading::Print(text) => return Ok(StartAction::Print(text)),
         Reading::Settings(checked) => *checked,
     };
     if let Some(first) = report.problems.first() {
         let code = first.code;
-        return Err(Exit {
+        return Err(StartRefusal {
             code,
             problems: report.problems.into_iter().map(|problem| problem.text).collect(),
         });
@@ -147,8 +147,8 @@ pub fn parse(arguments: &[String], context: &ReadContext<'_>) -> Result<StartAct
 
 /// Reads the settings from all sources, and checks them.
 /// Source: etcd v3.7.4 server/etcdmain/config.go (parse, configFromCmdLine, configFromFile).
-pub(crate) fn read(arguments: &[String], context: &ReadContext<'_>) -> Reading {
-    let mut report = Report::default();
+pub(crate) fn read(arguments: &[String], context: &FlagContext<'_>) -> Reading {
+    let mut report = ConfigReport::default();
     let mut line = command_line::parse(arguments, &mut report);
     if line.is_help {
         return Reading::Print(help::help());
@@ -164,7 +164,7 @@ pub(crate) fn read(arguments: &[String], context: &ReadContext<'_>) -> Reading {
                 Ok(text) => file::read(path, &text, &mut report),
                 Err(why) => {
                     report.refuse(why);
-                    Settings::default()
+                    GivenFlags::default()
                 }
             };
             report.notes.push(format!(
@@ -187,7 +187,7 @@ pub(crate) fn read(arguments: &[String], context: &ReadContext<'_>) -> Reading {
 }
 
 /// Returns the path of the config file, from the flag or otherwise from the environment.
-fn config_file(settings: &Settings, context: &ReadContext<'_>) -> Option<String> {
+fn config_file(settings: &GivenFlags, context: &FlagContext<'_>) -> Option<String> {
     let from_flag = settings.text("config-file");
     if !from_flag.is_empty() {
         return Some(from_flag);
@@ -197,7 +197,7 @@ fn config_file(settings: &Settings, context: &ReadContext<'_>) -> Option<String>
 }
 
 /// Warns of flags and variables that are ignored because there is a config file. etcd ignores them silently.
-fn report_ignored(settings: &Settings, context: &ReadContext<'_>, report: &mut Report) {
+fn report_ignored(settings: &GivenFlags, context: &FlagContext<'_>, report: &mut ConfigReport) {
     let flags = settings.written().map(|(name, _)| name).filter(|name| *name != "config-file");
     let variables = context.environment.iter().filter(|(name, text)| {
         let flag = environment::flag_of(name);
@@ -214,18 +214,18 @@ fn report_ignored(settings: &Settings, context: &ReadContext<'_>, report: &mut R
 
 /// Calls `reader` with the arguments and the context of this process. Arguments and variables that are not valid
 /// Unicode contain replacement characters.
-pub fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &ReadContext<'_>) -> T) -> T {
+pub fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &FlagContext<'_>) -> T) -> T {
     let arguments = std::env::args_os().skip(1).map(|text| text.to_string_lossy().into_owned()).collect();
     let environment: Vec<(String, String)> = std::env::vars_os()
         .map(|(name, text)| (name.to_string_lossy().into_owned(), text.to_string_lossy().into_owned()))
         .collect();
     let read_file = |path: &str| text_file::read(path.as_ref());
     let context =
-        ReadContext { environment: &environment, read_file: &read_file, default_host: &default_host };
+        FlagContext { environment: &environment, read_file: &read_file, default_host: &default_host };
     reader(arguments, &context)
 }
 
 /// Parses the settings of this process for a start.
-pub fn parse_process() -> Result<StartAction, Exit> {
+pub fn parse_process() -> Result<StartAction, StartRefusal> {
     with_process_context(|arguments, context| parse(&arguments, context))
 }

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Messages from other threads of this process to the core loop.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all events are inputs")]
-pub enum Event {
+pub enum WorkerEvent {
     /// The completion of an effect, or a finding of a worker.
     Input(Input),
     /// The disk has failed. Nothing may be acknowledged after this event.

@@ -41,7 +41,7 @@ pub enum Surface {
 
 /// The versions that `/version` reports.
 #[derive(Clone, Copy, Debug)]
-pub struct Versions {
+pub struct ReportedVersions {
     pub server: &'static str,
     pub cluster: &'static str,
     pub storage: &'static str,
@@ -50,10 +50,10 @@ pub struct Versions {
 /// The cluster version and the storage version of the release `ETCD_VERSION`.
 const CLUSTER_VERSION: &str = "3.7.0";
 
-impl Versions {
+impl ReportedVersions {
     /// The versions of a cluster in which all members run this release.
-    pub fn of_cluster() -> Versions {
-        Versions { server: ETCD_VERSION, cluster: CLUSTER_VERSION, storage: CLUSTER_VERSION }
+    pub fn of_cluster() -> ReportedVersions {
+        ReportedVersions { server: ETCD_VERSION, cluster: CLUSTER_VERSION, storage: CLUSTER_VERSION }
     }
 
     /// The response to `/version`.
@@ -88,7 +88,7 @@ pub struct HttpResponse {
 pub struct Endpoints {
     core_handle: CoreHandle,
     metrics: Metrics,
-    versions: Versions,
+    versions: ReportedVersions,
     /// Time limit of each call to the node: 5 s plus two election timeouts.
     request_timeout: Duration,
 }
@@ -142,7 +142,7 @@ impl Endpoints {
     pub fn new(
         core_handle: CoreHandle,
         metrics: Metrics,
-        versions: Versions,
+        versions: ReportedVersions,
         request_timeout: Duration,
     ) -> Endpoints {
         Endpoints { core_handle, metrics, versions, request_timeout }

@@ -35,7 +35,7 @@ use holdfast_api::proto::holdfast::v1::{Event, EventKind};
 use holdfast_core::base::Instant;
 use holdfast_core::node::{Gauges, PastSize};
 use holdfast_core::status::Status;
-use holdfast_incident::Entry;
+use holdfast_incident::TimelineEntry;
 use holdfast_net::journal::Moment;
 pub use request::PendingRequest;
 use tokio::sync::mpsc;
@@ -78,13 +78,13 @@ pub enum JournalEntry {
     },
     /// Entries of the timeline. `stored` is dropped when they are stored.
     Timeline {
-        entries: Vec<Entry>,
+        entries: Vec<TimelineEntry>,
         stored: Option<std::sync::mpsc::Sender<()>>,
     },
     /// Requests the revisions at these ages. The result is sent to the core loop.
     Recall {
         ages_ns: Vec<u64>,
-        events: mpsc::UnboundedSender<event::Event>,
+        events: mpsc::UnboundedSender<event::WorkerEvent>,
     },
 }
 
@@ -137,7 +137,7 @@ impl JournalWriter {
 
     /// Requests the revisions at these ages from the journal, if there is one. The core loop receives them as
     /// `Input::Recalled`.
-    pub fn recall(&self, ages_ns: Vec<u64>, events: mpsc::UnboundedSender<event::Event>) {
+    pub fn recall(&self, ages_ns: Vec<u64>, events: mpsc::UnboundedSender<event::WorkerEvent>) {
         if !ages_ns.is_empty() {
             self.write(|| JournalEntry::Recall { ages_ns, events });
         }

@@ -31,7 +31,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use format::EtcdFormat;
 pub use format::List;
 use holdfast_api::go::system::error_text;
-use journal::Journal;
+use journal::SystemdJournal;
 use limit::RateLimit;
 use rotation::RotatingFile;
 use tracing::Metadata;
@@ -63,7 +63,7 @@ enum Sink {
     Stderr,
     File(File),
     Rotating(Mutex<RotatingFile>),
-    Journal(Journal),
+    Journal(SystemdJournal),
 }
 
 /// Why the log cannot be written.
@@ -86,7 +86,7 @@ impl Outputs {
             sinks.push(match output {
                 LogOutput::Stdout => Sink::Stdout,
                 LogOutput::Stderr => Sink::Stderr,
-                LogOutput::Journal => Sink::Journal(Journal::open().map_err(LogError::Journal)?),
+                LogOutput::Journal => Sink::Journal(SystemdJournal::open().map_err(LogError::Journal)?),
                 LogOutput::File(path) => {
                     let sink = match &settings.rotation {
                         Some(rotation) => {

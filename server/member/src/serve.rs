@@ -25,7 +25,7 @@ use holdfast_net::backup::Snapshots;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::gateway::{Access, Gateway};
 use holdfast_net::journal::Journal;
-use holdfast_net::listen::{HttpRouter, Options, PlainHttp};
+use holdfast_net::listen::{HttpRouter, PlainHttp, SocketOptions};
 use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::{oneshot, watch};
 use tower_layer::Layer;
@@ -40,7 +40,7 @@ pub(crate) use self::supervisor::Supervisor;
 use self::traces::Traces;
 use crate::config::{ClientSettings, ServerConfig};
 use crate::disk::data_dir::DataDir;
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::Progress;
 use crate::host::memory;
 use crate::host::open_files::ConnectionLimits;
@@ -48,11 +48,11 @@ use crate::host::supervisor::{Ending, warn_of_passed_sockets};
 use crate::http::grpc_count::CountCalls;
 use crate::http::header_trace::Traced;
 use crate::http::ports::{Port, PortOptions, SocketFile, no_plain_http, plain_http, serve_all, thread_count};
-use crate::http::{Endpoints, Surface, Versions};
+use crate::http::{Endpoints, ReportedVersions, Surface};
 use crate::logs;
 use crate::logs::announce;
 use crate::member::core_loop::ExitReason;
-use crate::member::run::Member;
+use crate::member::run::StartedMember;
 use crate::tls::ports::Secured;
 
 /// Limit for the time that calls in flight have to complete after a signal. Then the node stops.
@@ -201,7 +201,7 @@ fn log_served(client_ports: &[Port], http_ports: &[Port]) {
 
 /// Transfers the leadership if this member is the leader, so that writes continue without an election. Clients are
 /// served meanwhile. Raft abandons a transfer after an election timeout, and a second voter then gets as much time.
-async fn hand_over(member: &Member, election_timeout: Duration) {
+async fn hand_over(member: &StartedMember, election_timeout: Duration) {
     let timeout = 2 * election_timeout;
     let call = member.core_handle.call_as_root(Request::HandOver);
     let (error, detail) = match tokio::time::timeout(timeout, call).await {
@@ -214,7 +214,11 @@ async fn hand_over(member: &Member, election_timeout: Duration) {
 }
 
 /// Closes the ports, waits for calls in flight, and stops the member.
-async fn shut_down(member: &mut Member, stop: &watch::Sender<bool>, serving: Vec<oneshot::Receiver<()>>) {
+async fn shut_down(
+    member: &mut StartedMember,
+    stop: &watch::Sender<bool>,
+    serving: Vec<oneshot::Receiver<()>>,
+) {
     stop.send_replace(true);
     // Watches and keep-alives would otherwise continue until the timeout, and their clients would not switch to another
     // member.
@@ -222,7 +226,7 @@ async fn shut_down(member: &mut Member, stop: &watch::Sender<bool>, serving: Vec
     let mut drained = std::pin::pin!(futures_util::future::join_all(serving));
     let in_time = tokio::time::timeout(DRAIN_TIMEOUT, &mut drained).await.is_ok();
     // An error means that the core loop has ended already.
-    member.events.send(Event::Stop).ok();
+    member.events.send(WorkerEvent::Stop).ok();
     (&mut member.core.ended).await.ok();
     // If the disk hangs, the earlier watermark stays.
     tokio::time::timeout(WATERMARK_TIMEOUT, &mut member.watermark.ended).await.ok();
@@ -271,7 +275,7 @@ impl ServeContext<'_> {
     /// reach its data only after that. Returns the ends of the ports' threads, or why the member ends first.
     async fn open_ports(
         &self,
-        member: &mut Member,
+        member: &mut StartedMember,
         ports: &Ports,
         secured: &Secured,
         supervisor: &mut impl Supervisor,
@@ -316,7 +320,7 @@ impl ServeContext<'_> {
     /// Responds in place of a node that has stopped with outdated data, until the cluster has removed its member.
     async fn await_removal(
         &self,
-        member: &mut Member,
+        member: &mut StartedMember,
         ports: &Ports,
         secured: &Secured,
         supervisor: &mut impl Supervisor,
@@ -336,7 +340,7 @@ impl ServeContext<'_> {
     /// Starts to serve ports of the same kind.
     fn serve(
         &self,
-        member: &Member,
+        member: &StartedMember,
         ports: &[Port],
         surface: Surface,
         acceptor: Option<Arc<Acceptor>>,
@@ -344,20 +348,24 @@ impl ServeContext<'_> {
         let config = self.config;
         let core_handle = member.core_handle.clone();
         let metrics = member.metrics.clone();
-        let endpoints =
-            Endpoints::new(core_handle, metrics, Versions::of_cluster(), config.raft.request_timeout());
+        let endpoints = Endpoints::new(
+            core_handle,
+            metrics,
+            ReportedVersions::of_cluster(),
+            config.raft.request_timeout(),
+        );
         let plain = plain_http(endpoints, surface);
         let connection_limit = if surface == Surface::Metrics {
             self.connection_limits.metrics.clone()
         } else {
             self.connection_limits.clients.with_memory(member.core_handle.connection_memory())
         };
-        let options = Options {
+        let options = SocketOptions {
             connection_limit,
             streams_max: config.clients.max_concurrent_streams,
             keepalive_interval: config.clients.grpc_keepalive_interval,
             keepalive_timeout: config.clients.grpc_keepalive_timeout,
-            ..Options::default()
+            ..SocketOptions::default()
         };
         let has_http_ports = !config.listen.client_http_urls.is_empty();
         let threads = match surface {

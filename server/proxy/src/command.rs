@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_api::dial::look_up;
 use holdfast_api::go::system::error_text;
-use holdfast_api::tls::{Connector, Settings, Socket};
+use holdfast_api::tls::{Socket, TlsDialer, TlsSettings};
 use holdfast_client::discovery;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use super::grpc::GRPC_PROXY;
 use super::tcp::{CONNECT_TIMEOUT, dial};
-use super::{Gateway, Remote, Remotes};
+use super::{Remotes, TcpGateway, Upstream};
 
 /// The subcommands that are not part of the server.
 pub static ROOT: Spec = Spec::holder(
@@ -91,15 +91,15 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
     let listener = TcpListener::bind(&address).await;
     let listener = listener
         .map_err(|error| Exit::error(format!("listen tcp {address}: bind: {}", error_text(&error))))?;
-    let endpoints: Vec<String> = remotes.iter().map(Remote::to_string).collect();
+    let endpoints: Vec<String> = remotes.iter().map(Upstream::to_string).collect();
     info!(endpoints = endpoints.join(","), address, "ready to proxy client requests");
     notify_ready();
-    Gateway::new(Remotes::new(remotes), parsed.interval(RETRY_DELAY)).run(listener).await;
+    TcpGateway::new(Remotes::new(remotes), parsed.interval(RETRY_DELAY)).run(listener).await;
     Ok(())
 }
 
 /// Returns the endpoints from SRV records, or those of `--endpoints` if there are none.
-async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
+async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Upstream>, Exit> {
     let domain = parsed.get(DISCOVERY_SRV);
     if !domain.is_empty() {
         let suffix = parsed.get(DISCOVERY_SRV_NAME);
@@ -107,8 +107,8 @@ async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
         let found = found.merged().map_err(Exit::error)?;
         let accepts_plain = parsed.get(INSECURE_DISCOVERY);
         let accepted = found.into_iter().filter(|(scheme, _)| accepts_plain || *scheme == "https");
-        let mut remotes: Vec<Remote> = accepted
-            .map(|(_, record)| Remote {
+        let mut remotes: Vec<Upstream> = accepted
+            .map(|(_, record)| Upstream {
                 host: record.target.trim_end_matches('.').to_owned(),
                 port: record.port,
                 priority: record.priority,
@@ -130,9 +130,13 @@ async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
 ///
 /// Source: etcd 3.7.4 client/pkg/transport/tls.go (ValidateSecureEndpoints), which only checks whether they can be
 /// reached.
-async fn check_certificates(found: Vec<Remote>, ca_file: String, domain: &str) -> Result<Vec<Remote>, Exit> {
-    let settings = Settings { trusted_ca_file: ca_file, ..Settings::default() };
-    let connector = Connector::new(settings).map_err(Exit::error)?;
+async fn check_certificates(
+    found: Vec<Upstream>,
+    ca_file: String,
+    domain: &str,
+) -> Result<Vec<Upstream>, Exit> {
+    let settings = TlsSettings { trusted_ca_file: ca_file, ..TlsSettings::default() };
+    let connector = TlsDialer::new(settings).map_err(Exit::error)?;
     let mut verified = Vec::new();
     for remote in found {
         let handshake = async {
@@ -152,11 +156,11 @@ async fn check_certificates(found: Vec<Remote>, ca_file: String, domain: &str) -
 }
 
 /// Parses an endpoint: host and port, with or without a scheme.
-fn parse_endpoint(endpoint: &str) -> Result<Remote, Exit> {
+fn parse_endpoint(endpoint: &str) -> Result<Upstream, Exit> {
     let host_and_port =
         endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest.split('/').next().unwrap_or(rest));
     split_host_port(host_and_port)
-        .map(|(host, port)| Remote { host, port, ..Remote::default() })
+        .map(|(host, port)| Upstream { host, port, ..Upstream::default() })
         .ok_or_else(|| error_on_stdout(format!("error parsing endpoint {host_and_port:?}")))
 }
 
@@ -171,7 +175,7 @@ fn split_host_port(address: &str) -> Option<(String, u16)> {
 }
 
 /// Refuses an endpoint that is the gateway's own address, because the gateway would connect to itself endlessly.
-async fn check_no_loop(address: &str, remotes: &[Remote]) -> Result<(), Exit> {
+async fn check_no_loop(address: &str, remotes: &[Upstream]) -> Result<(), Exit> {
     let Some((host, port)) = split_host_port(address) else {
         return Err(error_on_stdout(format!("failed to validate listen address: {address}")));
     };
@@ -179,7 +183,7 @@ async fn check_no_loop(address: &str, remotes: &[Remote]) -> Result<(), Exit> {
         .await
         .ok_or_else(|| error_on_stdout(format!("failed to resolve listen host: {host}")))?;
     for remote in remotes {
-        let Remote { host, port: remote_port, .. } = remote;
+        let Upstream { host, port: remote_port, .. } = remote;
         let unknown = || error_on_stdout(format!("failed to resolve endpoint host: {host}"));
         let remote_addresses = resolve(host).await.ok_or_else(unknown)?;
         if let Some(same) =

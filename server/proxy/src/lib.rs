@@ -6,5 +6,5 @@ mod remotes;
 mod tcp;
 
 pub use command::ROOT;
-pub use remotes::{Remote, Remotes};
-pub use tcp::Gateway;
+pub use remotes::{Remotes, Upstream};
+pub use tcp::TcpGateway;

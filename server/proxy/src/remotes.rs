@@ -11,7 +11,7 @@ const UNWEIGHTED_PERCENT: u32 = 1;
 
 /// A server to which the gateway can connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Remote {
+pub struct Upstream {
     pub host: String,
     pub port: u16,
     /// Only the servers with the lowest priority value are used, as long as one of them can be reached.
@@ -20,7 +20,7 @@ pub struct Remote {
     pub weight: u16,
 }
 
-impl fmt::Display for Remote {
+impl fmt::Display for Upstream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
             write!(f, "[{}]:{}", self.host, self.port)
@@ -33,13 +33,13 @@ impl fmt::Display for Remote {
 /// All servers, and whether each could be reached at the last attempt.
 #[derive(Debug)]
 pub struct Remotes {
-    all: Vec<(Remote, bool)>,
+    all: Vec<(Upstream, bool)>,
     /// Counts the selections among servers without a weight.
     unweighted_count: usize,
 }
 
 impl Remotes {
-    pub fn new(all: Vec<Remote>) -> Remotes {
+    pub fn new(all: Vec<Upstream>) -> Remotes {
         Remotes { all: all.into_iter().map(|remote| (remote, true)).collect(), unweighted_count: 0 }
     }
 
@@ -70,7 +70,7 @@ impl Remotes {
         })
     }
 
-    pub fn get(&self, index: usize) -> &Remote {
+    pub fn get(&self, index: usize) -> &Upstream {
         &self.all[index].0
     }
 
@@ -92,10 +92,10 @@ mod tests {
     use super::*;
 
     fn remotes(servers: &[(u16, u16)]) -> Remotes {
-        let remote = |(priority, weight): &(u16, u16)| Remote {
+        let remote = |(priority, weight): &(u16, u16)| Upstream {
             priority: *priority,
             weight: *weight,
-            ..Remote::default()
+            ..Upstream::default()
         };
         Remotes::new(servers.iter().map(remote).collect())
     }

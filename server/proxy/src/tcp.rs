@@ -24,16 +24,16 @@ const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A TCP gateway. Clones share the servers.
 #[derive(Clone, Debug)]
-pub struct Gateway {
+pub struct TcpGateway {
     remotes: Arc<Mutex<Remotes>>,
     retry_interval: Duration,
 }
 
-impl Gateway {
+impl TcpGateway {
     /// `retry_interval`: pause before an inactive server is tried again; 0 means five minutes.
-    pub fn new(remotes: Remotes, retry_interval: Duration) -> Gateway {
+    pub fn new(remotes: Remotes, retry_interval: Duration) -> TcpGateway {
         let retry_interval = if retry_interval.is_zero() { RETRY_INTERVAL_DEFAULT } else { retry_interval };
-        Gateway { remotes: Arc::new(Mutex::new(remotes)), retry_interval }
+        TcpGateway { remotes: Arc::new(Mutex::new(remotes)), retry_interval }
     }
 
     /// Runs forever.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use holdfast_ctl::output::{print, print_error_line};
-use holdfast_member::check_config::{Findings, check};
+use holdfast_member::check_config::{ConfigFindings, check};
 use holdfast_member::config::{LogFormat, LogLevel, LogSettings, with_process_context};
 use holdfast_member::logs;
 
@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
         arguments.retain(|argument| argument != SHOW_SETTINGS);
         (check(&arguments, context), arguments.len() < count)
     });
-    let Some(Findings { problems, warnings, settings }) = findings else {
+    let Some(ConfigFindings { problems, warnings, settings }) = findings else {
         return holdfast_ctl::end(print(USAGE.as_bytes()));
     };
     warnings.iter().for_each(|warning| print_error_line(&format!("warning: {warning}")));

@@ -1,7 +1,7 @@
 //! The server's command line as a table of commands. `holdfast completion` creates completion scripts and manual pages
 //! from it. The server does not parse its flags with it: `config` reads them as etcd does.
 
-use holdfast_ctl::cli::spec::{FlagSpec, Kind, Spec};
+use holdfast_ctl::cli::spec::{FlagSpec, Spec, ValueKind};
 use holdfast_ctl::command::completion;
 use holdfast_member::config::flags::FLAGS;
 use holdfast_member::config::help::description;
@@ -26,11 +26,11 @@ pub fn root() -> &'static Spec {
     Box::leak(Box::new(root.flags(flags.leak())))
 }
 
-fn flag(flag: &table::Flag) -> FlagSpec {
+fn flag(flag: &table::ServerFlag) -> FlagSpec {
     let (kind, values): (_, &[&str]) = match flag.kind {
-        table::Kind::Bool => (Kind::Bool, &[]),
-        table::Kind::OneOf(values) => (Kind::Text, values),
-        _ => (Kind::Text, &[]),
+        table::FlagSyntax::Bool => (ValueKind::Bool, &[]),
+        table::FlagSyntax::OneOf(values) => (ValueKind::Text, values),
+        _ => (ValueKind::Text, &[]),
     };
     FlagSpec {
         name: flag.name,

@@ -16,15 +16,15 @@ pub mod watcher;
 pub use settle::{read_all, settle};
 
 use history::History;
-use holdfast_sim::blackbox::{self, Verdict};
+use holdfast_sim::blackbox::{self, Judgement};
 
 /// Checks what clients observed without reading the history from the members. Returns whether an order of the calls was
 /// found; false if the search was undecided. Errors: no order explains the responses.
 pub fn check_history(history: &History) -> Result<bool, String> {
     match blackbox::check(&history.blackbox()) {
-        Verdict::Ok => Ok(true),
-        Verdict::Undecided { .. } => Ok(false),
-        Verdict::Violation(conflict) => {
+        Judgement::Ok => Ok(true),
+        Judgement::Undecided { .. } => Ok(false),
+        Judgement::Violation(conflict) => {
             let calls = conflict.calls.iter().map(|call| format!("\n  {:?}", history.seen[*call]));
             Err(format!("{conflict}{}", calls.collect::<String>()))
         }

@@ -2,7 +2,7 @@
 //! admit the hosts that have none, and a supervisor starts again what has ended.
 
 use holdfast_core::members::Member;
-use holdfast_core::node::{Remains, Report};
+use holdfast_core::node::{HostReport, Remains};
 use holdfast_core::verdict::Verdict;
 use holdfast_core::{Request, ledger};
 
@@ -78,10 +78,10 @@ fn other_hosts(world: &World, m: usize) -> impl Iterator<Item = usize> {
     (0..world.machines.len()).filter(move |other| *other != m && world.machines[*other].copy_of.is_none())
 }
 
-fn reports_about(world: &World, m: usize) -> Vec<Report> {
+fn reports_about(world: &World, m: usize) -> Vec<HostReport> {
     let id = world.machines[m].listed_id;
     let report_of = |other: usize| {
-        let mut report = Report::default();
+        let mut report = HostReport::default();
         if let Some(node) = world.node(other) {
             report.introduction = Some(node.introduction(id));
             report.lists_as_removed = node.state().members.is_removed(id);
@@ -198,7 +198,7 @@ fn asks_for_removal(world: &World, m: usize, leader: usize) -> bool {
         _ if machine.is_switched_off => false,
         Some(Exit::Stopped(verdict)) => verdict.allows_replacement(),
         Some(Exit::Unreadable) => {
-            let mut report = Report::default();
+            let mut report = HostReport::default();
             report.introduction = world.node(leader).map(|node| node.introduction(machine.listed_id));
             !remains(world, m).is_stranger(&report)
         }

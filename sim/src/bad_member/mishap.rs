@@ -2,10 +2,10 @@
 
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::{BLOCK_LEN, round_up};
-use holdfast_core::driver::{Append, Disk, Setup};
+use holdfast_core::driver::{Append, ReliableDisk, Setup};
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
-use holdfast_core::wal::{Layout, Resume};
+use holdfast_core::wal::{Layout, LogResume};
 use holdfast_scenarios::Damage;
 
 use super::machine::Machine;
@@ -183,6 +183,6 @@ pub fn restore(machine: &mut Machine, state: &State, rng: &mut Rng) {
         machine.disk.perform(checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
     }
 
-    let mut layout = Layout::new(identity, Setup::LAYOUT, Resume::default());
+    let mut layout = Layout::new(identity, Setup::LAYOUT, LogResume::default());
     machine.disk.perform(layout.begin_after(state.applied, state.applied_term, rng.next()));
 }

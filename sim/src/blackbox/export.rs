@@ -19,7 +19,7 @@ use holdfast_core::boundary::EventKind;
 use holdfast_core::request::{RangeRequest, Request, Response};
 
 use super::history::{ClientHistory, ObservedResponse, Time};
-use super::{Explanation, Verdict, explain};
+use super::{Explanation, Judgement, explain};
 use crate::oracle::store::{Change, Store};
 use crate::rng::mix;
 
@@ -43,10 +43,10 @@ enum Effect {
 /// either `set` or `saw`, which map keys to numbers. A write makes `revision`, a read sees the state at `revision`.
 pub fn export(history: &ClientHistory) -> Result<String, String> {
     let explanation = match explain(history) {
-        (Verdict::Ok, Some(explanation)) => explanation,
-        (Verdict::Violation(conflict), _) => return Err(conflict.to_string()),
-        (Verdict::Undecided { why }, _) => return Err(why),
-        (Verdict::Ok, None) => unreachable!("a valid history has an order"),
+        (Judgement::Ok, Some(explanation)) => explanation,
+        (Judgement::Violation(conflict), _) => return Err(conflict.to_string()),
+        (Judgement::Undecided { why }, _) => return Err(why),
+        (Judgement::Ok, None) => unreachable!("a valid history has an order"),
     };
     Ok(json_lines(&records(history, &explanation)))
 }

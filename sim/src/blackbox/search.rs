@@ -11,7 +11,7 @@ use super::constraints::{Class, Constraints, Op, names_lease};
 use super::furthest::{Furthest, Obstacle};
 use super::history::{Call, Time};
 use super::response::is_unversioned;
-use super::{Conflict, Verdict};
+use super::{Conflict, Judgement};
 use crate::oracle::model::Model;
 use crate::oracle::store::Store;
 use crate::rng::{Rng, mix};
@@ -84,10 +84,10 @@ pub(super) struct Search<'a> {
 }
 
 /// Runs the search. Returns the order if there is one.
-pub fn search(constraints: &Constraints<'_>) -> (Verdict, Option<Explanation>) {
+pub fn search(constraints: &Constraints<'_>) -> (Judgement, Option<Explanation>) {
     let mut search = Search::new(constraints);
     let verdict = search.run();
-    let explained = (verdict == Verdict::Ok).then(|| search.explain());
+    let explained = (verdict == Judgement::Ok).then(|| search.explain());
     (verdict, explained)
 }
 
@@ -123,9 +123,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn run(&mut self) -> Verdict {
+    fn run(&mut self) -> Judgement {
         if let Err(conflict) = self.check_made(1) {
-            return Verdict::Violation(conflict);
+            return Judgement::Violation(conflict);
         }
         self.formatting = Formatting::Skip;
         let ops = self.constraints.required.len() + self.constraints.optional.len();
@@ -145,25 +145,25 @@ impl<'a> Search<'a> {
         let why = format!(
             "no order of {remaining} ops up to revision {newest} was found in {ATTEMPTS} attempts; obstacle: {obstacle}"
         );
-        Verdict::Undecided { why }
+        Judgement::Undecided { why }
     }
 
     /// Searches from the first revision on. `None` if `most` steps are not enough.
-    fn attempt(&mut self, most: u64) -> Option<Verdict> {
+    fn attempt(&mut self, most: u64) -> Option<Judgement> {
         let mut frames: Vec<Frame> = Vec::new();
         let mut backtrack_to = 0;
         loop {
             let is_possible = self.place_calls_without_effect();
             if is_possible && self.remaining == 0 && self.model.now().revision() >= self.constraints.newest()
             {
-                return Some(Verdict::Ok);
+                return Some(Judgement::Ok);
             }
             let key = self.key();
             let options =
                 if is_possible && !self.failed.contains(&key) { self.options() } else { Vec::new() };
             frames.push(Frame { backtrack_to, options, next: 0, key });
             if !self.advance(&mut frames) {
-                return Some(Verdict::Violation(self.verdict()));
+                return Some(Judgement::Violation(self.verdict()));
             }
             backtrack_to = self.trail.len() - 1;
             if self.tried > most {

@@ -5,14 +5,14 @@
 
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::Request;
-use holdfast_incident::Cause;
+use holdfast_incident::TroubleCause;
 use holdfast_incident::go_client::{reconnection_ms, renewal_interval_ms};
-use holdfast_incident::scenario::Kind;
+use holdfast_incident::scenario::IncidentKind;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{List, OneOf, TEXT, TIME};
 use holdfast_scenarios::table::{FileError, Read};
 use holdfast_scenarios::{
-    Action, Condition, Down, Holder, HolderFault, MemberGroup, MemberRef, ScenarioStep, StepRequest, When,
+    Action, Condition, Down, HolderFault, HolderStep, MemberGroup, MemberRef, ScenarioStep, StepRequest, When,
 };
 
 use crate::plan::{MS, Plan, SECOND};
@@ -36,8 +36,8 @@ pub const JUST_BEFORE_NS: u64 = 30 * MS;
 /// What has happened in an incident, besides its steps.
 #[derive(Clone, Debug)]
 pub struct IncidentTable {
-    pub kind: Kind,
-    pub cause: Cause,
+    pub kind: IncidentKind,
+    pub cause: TroubleCause,
     /// For how long the lease has outlived its TTL.
     pub late_by_ns: Option<u64>,
     /// Sentences about what the timelines have left open, and about what the file simplifies.
@@ -73,7 +73,7 @@ impl Timed {
 }
 
 /// The holder that an incident is about.
-pub fn first_holder(plan: &Plan) -> Option<&Holder> {
+pub fn first_holder(plan: &Plan) -> Option<&HolderStep> {
     plan.script
         .iter()
         .find_map(|step| if let Action::Holder(holder) = &step.action { Some(holder) } else { None })
@@ -90,8 +90,8 @@ impl IncidentTable {
             return Ok(None);
         }
         let mut table = IncidentTable {
-            kind: Kind::Leader,
-            cause: Cause::Network,
+            kind: IncidentKind::Leader,
+            cause: TroubleCause::Network,
             late_by_ns: None,
             guesses: Vec::new(),
             assumptions: Vec::new(),
@@ -99,8 +99,8 @@ impl IncidentTable {
             place: f.place_of("incident"),
         };
         f.table("incident", |f| {
-            f.set("event", OneOf(&Kind::NAMES), &mut table.kind)?;
-            f.need("cause", OneOf(&Cause::NAMES), &mut table.cause)?;
+            f.set("event", OneOf(&IncidentKind::NAMES), &mut table.kind)?;
+            f.need("cause", OneOf(&TroubleCause::NAMES), &mut table.cause)?;
             f.option("late_by", TIME, &mut table.late_by_ns)?;
             f.field("guesses", List(TEXT), &mut table.guesses)?;
             f.field("assumptions", List(TEXT), &mut table.assumptions)
@@ -140,7 +140,7 @@ impl IncidentTable {
 
         let all = [
             (
-                self.kind == Kind::LostLock
+                self.kind == IncidentKind::LostLock
                     && has(&|action| matches!(of_holder(action), Some(HolderFault::Kill { .. }))),
                 "The holder never returns. A client that was only paused may send no renewal after its lease has \
                  ended, so no member knows. To replay a pause, write `pause holder 15s` for the step that kills it.",
@@ -148,7 +148,7 @@ impl IncidentTable {
             (stays_down, "The member that is down never starts again."),
             (cuts.any(|step| !is_healed(&step.name)), "The network is never repaired."),
         ];
-        let applies = |(applies, _): &(bool, &str)| *applies && self.kind != Kind::SplitBrain;
+        let applies = |(applies, _): &(bool, &str)| *applies && self.kind != IncidentKind::SplitBrain;
         all.into_iter().filter(applies).map(|(_, text)| text).collect()
     }
 
@@ -218,7 +218,9 @@ impl IncidentTable {
         });
         let Some((position, holder)) = first else {
             return match self.kind {
-                Kind::LostLock | Kind::LateExpiry => Err(self.error("this event needs a step with a holder")),
+                IncidentKind::LostLock | IncidentKind::LateExpiry => {
+                    Err(self.error("this event needs a step with a holder"))
+                }
                 _ if ttl_s.is_some() => {
                     Err(self.error("this incident has no lease whose TTL could be changed"))
                 }
@@ -247,7 +249,7 @@ impl IncidentTable {
 }
 
 /// If a step takes down the only member of a holder: the steps that keep the holder away until gRPC connects again.
-fn backoff(holder: &Holder, fault: &Timed) -> Option<[Timed; 2]> {
+fn backoff(holder: &HolderStep, fault: &Timed) -> Option<[Timed; 2]> {
     let Action::Crash { members, down: Down::For(down_ns), .. } = &fault.step.action else { return None };
     let is_hit = match (members, &holder.to) {
         (MemberGroup::All, _) => true,
@@ -265,7 +267,7 @@ fn backoff(holder: &Holder, fault: &Timed) -> Option<[Timed; 2]> {
     })
 }
 
-fn group_of(holder: &Holder) -> MemberGroup {
+fn group_of(holder: &HolderStep) -> MemberGroup {
     MemberGroup::Of(vec![MemberRef::Named(holder.name.clone())])
 }
 

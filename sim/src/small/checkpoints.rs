@@ -5,7 +5,7 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Note;
 use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_core::disk::{BLOCK_LEN, DiskOp};
-use holdfast_core::driver::{Disk, Driver, Setup};
+use holdfast_core::driver::{Driver, ReliableDisk, Setup};
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::{Instant, Request, Response};

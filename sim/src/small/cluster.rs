@@ -43,7 +43,7 @@ pub struct Cluster {
     pub watchers: Vec<Watcher>,
     pub load: Load,
     /// What the members have reported, in order.
-    pub reports: Vec<Report>,
+    pub reports: Vec<TimedNote>,
     /// By time, and then in the order in which they were added.
     pub(super) agenda: BTreeMap<(u64, u64), Due>,
     added_count: u64,
@@ -132,7 +132,7 @@ pub(super) enum Due {
     },
 }
 
-pub struct Report {
+pub struct TimedNote {
     pub at_ns: u64,
     pub member: usize,
     pub note: Note,
@@ -328,7 +328,7 @@ impl Cluster {
     }
 
     /// The notes of all members since a time.
-    pub fn notes(&self, since_ns: u64) -> impl Iterator<Item = (&Report, &Note)> {
+    pub fn notes(&self, since_ns: u64) -> impl Iterator<Item = (&TimedNote, &Note)> {
         let first = self.reports.partition_point(|report| report.at_ns < since_ns);
         self.reports[first..].iter().map(|report| (report, &report.note))
     }
@@ -507,7 +507,7 @@ impl Cluster {
             }
             _ => {}
         }
-        self.reports.push(Report { at_ns: self.now_ns, member: m, note });
+        self.reports.push(TimedNote { at_ns: self.now_ns, member: m, note });
         Ok(())
     }
 

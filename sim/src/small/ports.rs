@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use holdfast_core::clients::{
-    Account, Answer, ClientRules, ConnectionId, Decision, Grant, InNode, Kind, MemoryHolder, Need, Requester,
-    Scale,
+    Account, AccountAnswer, ClientRules, ConnectionId, Decision, Grant, HoldingKind, InNode, MemoryHolder,
+    Need, Requester, Scale,
 };
 use holdfast_core::memory::ProgramMemory;
 use holdfast_core::{ClientAddress, Input, Instant, Response, Status};
@@ -67,11 +67,13 @@ impl Cluster {
         let ports = self.members[call.member].ports.as_mut().expect("the member has a limit");
         let id = ports.connection_of(call.waiter.client().into());
 
-        for need in [Need { kind: Kind::Call, bytes: CALL_BYTES }, ports.account.turn_of(&call.request)] {
+        for need in
+            [Need { kind: HoldingKind::Call, bytes: CALL_BYTES }, ports.account.turn_of(&call.request)]
+        {
             match ports.account.ask(id, need) {
-                Answer::Admit(grant) => ports.grants.entry(number).or_default().push(grant),
-                Answer::Wait => return ports.account.wait(id, need, number),
-                Answer::Refuse(_) | Answer::Disconnect => {
+                AccountAnswer::Admit(grant) => ports.grants.entry(number).or_default().push(grant),
+                AccountAnswer::Wait => return ports.account.wait(id, need, number),
+                AccountAnswer::Refuse(_) | AccountAnswer::Disconnect => {
                     return self.refuse_at_port(number, Status::TooManyRequests);
                 }
             }

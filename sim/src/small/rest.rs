@@ -4,7 +4,7 @@
 use holdfast_core::base::{LogIndex, Lsn};
 use holdfast_core::checkpoint::CheckpointStep;
 use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::driver::Disk;
+use holdfast_core::driver::ReliableDisk;
 use holdfast_core::ledger::{self, Ledger};
 use holdfast_core::recover::Found;
 use holdfast_core::request::RangeRequest;

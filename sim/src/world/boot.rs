@@ -10,7 +10,7 @@ use holdfast_core::base::{Instant, LogIndex, MemberId};
 use holdfast_core::boundary::Input;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::driver::Disk;
+use holdfast_core::driver::ReliableDisk;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{AutoCompaction, Boot, BootError, Config, Node};
 use holdfast_core::recover;

@@ -16,7 +16,7 @@ use holdfast_core::recover::Found;
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::wal::segment::DIR as LOG;
-use holdfast_core::wal::{Entry, HardState, Identity, Layout, Resume};
+use holdfast_core::wal::{Entry, HardState, Identity, Layout, LogResume};
 
 use super::World;
 use super::boot::recover_disk;
@@ -146,7 +146,7 @@ impl World {
         }
         let seed = derive(derive(self.env.plan.seed, m as u64), self.env.clock.now_ns);
         ops.extend(
-            Layout::new(identity, self.env.plan.member(m).layout, Resume::default())
+            Layout::new(identity, self.env.plan.member(m).layout, LogResume::default())
                 .begin_with(hard, tail, seed),
         );
         let mut disk = SimDisk::new(seed, DiskFaults::default());

@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use holdfast_core::base::LeaseId;
 use holdfast_core::{Request, Response};
-use holdfast_scenarios::{Action, Holder, HolderFault, HolderLink, LinkFault, RequestOutcome, is_unknown};
+use holdfast_scenarios::{
+    Action, HolderFault, HolderLink, HolderStep, LinkFault, RequestOutcome, is_unknown,
+};
 
 use super::World;
 use super::environment::Phase;
@@ -32,7 +34,7 @@ const LEASES_PER_RESTART: i64 = 0x10_0000;
 /// What one process of a holder has done and believed, in true time.
 #[derive(Clone, Debug)]
 pub struct HolderRecord {
-    pub holder: Holder,
+    pub holder: HolderStep,
     pub lease: LeaseId,
     pub key: Bytes,
     /// The number of earlier processes of the same holder.
@@ -297,7 +299,7 @@ impl World {
         self.holders.iter().position(|process| process.record.holder.name == name)
     }
 
-    pub(super) fn start_holder(&mut self, holder: Holder) -> Result<(), String> {
+    pub(super) fn start_holder(&mut self, holder: HolderStep) -> Result<(), String> {
         if self.holder_named(&holder.name).is_some() {
             return Err(format!("the holder `{}` has already been started", holder.name));
         }

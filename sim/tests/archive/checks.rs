@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_archive::catalog::{Catalog, Generation};
-use holdfast_archive::link::Moment;
+use holdfast_archive::link::ArchivedMoment;
 use holdfast_archive::names::Name;
 use holdfast_archive::replay::Goal;
-use holdfast_archive::restore::{RestoreError, Restored, UNKNOWN_TTL_S};
-use holdfast_archive::spans::{Span, Spans};
+use holdfast_archive::restore::{ArchiveRestoreError, Restored, UNKNOWN_TTL_S};
+use holdfast_archive::spans::{RestorableSpan, Spans};
 use holdfast_archive::tables::Tables;
 use holdfast_core::base::KeyRange;
 
@@ -41,7 +41,9 @@ impl World {
             let Spans { spans, damage } = Spans::read(&self.store, generation).expect("the store works");
             if !self.is_damaged {
                 assert_eq!(damage, []);
-                let ends = |spans: &[Span]| Vec::from_iter(spans.iter().map(|span| (span.first, span.last)));
+                let ends = |spans: &[RestorableSpan]| {
+                    Vec::from_iter(spans.iter().map(|span| (span.first, span.last)))
+                };
                 assert_eq!(
                     ends(&spans),
                     ends(&Spans::assume(&self.store, generation).expect("the store works").spans)
@@ -52,7 +54,7 @@ impl World {
                 for goal in self.goals_around(span) {
                     match Restored::read(&self.store, generation, goal, &KeyRange::all()) {
                         Ok(restored) => self.check_restored(generation, goal, &restored),
-                        Err(RestoreError::Ambiguous(_)) if !self.wrong_clocks.is_empty() => {
+                        Err(ArchiveRestoreError::Ambiguous(_)) if !self.wrong_clocks.is_empty() => {
                             self.marks.insert("ambiguous time");
                         }
                         Err(why) => assert!(!offers(span, goal), "{goal:?} of {span:?}: {why}"),
@@ -70,7 +72,7 @@ impl World {
         self.check_restored(&generation, goal, &restored.expect("the time has one meaning"));
     }
 
-    fn goals_around(&mut self, Span { first, last, .. }: &Span) -> Vec<Goal> {
+    fn goals_around(&mut self, RestorableSpan { first, last, .. }: &RestorableSpan) -> Vec<Goal> {
         let mut around = |low: i64, high: i64| {
             let [a, b] = [(); 2].map(|()| self.rng.between(low as u64, high as u64) as i64);
             [low - 1, low, a, b, high, high + 1]
@@ -91,7 +93,7 @@ impl World {
             let is_base = generation.bases.iter().any(|base| base.moment().revision == revision);
             let was_current_at = |unix_ms: i64| {
                 // A sample can take as long as it may then be old.
-                let since_ms = unix_ms - 2 * Moment::PRECISION_MS - SKEW_MS_MAX;
+                let since_ms = unix_ms - 2 * ArchivedMoment::PRECISION_MS - SKEW_MS_MAX;
                 let is_recent = |cluster: &&Cluster| {
                     cluster.created_ms.get(&(revision + 1)).is_none_or(|ms| *ms >= since_ms)
                 };
@@ -205,7 +207,7 @@ fn leases_of(restored: &Restored) -> BTreeMap<i64, i64> {
     restored.backup.leases.iter().map(|lease| (lease.id.0, lease.ttl_s)).collect()
 }
 
-fn offers(span: &Span, goal: Goal) -> bool {
+fn offers(span: &RestorableSpan, goal: Goal) -> bool {
     match goal {
         Goal::Time(unix_ms) => {
             let is_untimed = span

@@ -5,9 +5,11 @@ use std::rc::Rc;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::check::{self, Continuity, Finding};
 use holdfast_archive::names::Name;
-use holdfast_archive::objects::{Fault, Objects as _, ReadError};
+use holdfast_archive::objects::{ObjectFault, ObjectReadError, Objects as _};
 use holdfast_archive::tables::Tables;
-use holdfast_archive::uploader::{Download, Effect, Input, Note, Now, Reading, Task, Uploader};
+use holdfast_archive::uploader::{
+    BaseDownload, ClusterReading, Now, Task, UploadEffect, UploadInput, UploadNote, Uploader,
+};
 
 use super::store::{Object, Snapshot};
 use super::world::{Event, World};
@@ -61,8 +63,8 @@ impl Process {
 }
 
 impl World {
-    pub fn step(&mut self, p: usize, input: Input) {
-        if !matches!(input, Input::Tick) {
+    pub fn step(&mut self, p: usize, input: UploadInput) {
+        if !matches!(input, UploadInput::Tick) {
             self.trace(|| format!("{p} <- {input:?}"));
         }
         let now = Now { steady_ms: self.now_ms, unix_ms: self.unix_ms() + self.processes[p].clock_ahead_ms };
@@ -83,9 +85,9 @@ impl World {
             self.marks.insert("full buffer");
             return false;
         } else if !process.is_connected {
-            Input::Disconnected
+            UploadInput::Disconnected
         } else if revision < cluster.compact_revision {
-            Input::Compacted
+            UploadInput::Compacted
         } else if rest.is_empty() {
             return false;
         } else {
@@ -93,52 +95,57 @@ impl World {
             let last = sent[sent.len() - 1].main;
             let is_fragment = rest.first().is_some_and(|next| next.main == last);
             process.watch = Some((last + i64::from(!is_fragment), from + sent.len()));
-            Input::Events { kvs: sent.iter().map(|record| record.as_ref().to_kv()).collect(), is_fragment }
+            UploadInput::Events {
+                kvs: sent.iter().map(|record| record.as_ref().to_kv()).collect(),
+                is_fragment,
+            }
         };
         self.step(p, input);
         true
     }
 
-    fn perform(&mut self, p: usize, effect: Effect) {
+    fn perform(&mut self, p: usize, effect: UploadEffect) {
         let fails = self.fails();
         let process = &mut self.processes[p];
         let cluster = self.clusters.last().expect("there is a cluster");
         match effect {
-            Effect::Connect if self.now_ms < self.cluster_down_until_ms => {
-                self.respond(p, 1000, Input::Disconnected)
+            UploadEffect::Connect if self.now_ms < self.cluster_down_until_ms => {
+                self.respond(p, 1000, UploadInput::Disconnected)
             }
-            Effect::Connect => {
+            UploadEffect::Connect => {
                 process.is_connected = true;
-                self.respond(p, 100, Input::Connected);
+                self.respond(p, 100, UploadInput::Connected);
             }
-            Effect::Sample { .. } if !process.is_connected => self.respond(p, 1000, Input::Disconnected),
-            Effect::Sample { with_tables } => {
+            UploadEffect::Sample { .. } if !process.is_connected => {
+                self.respond(p, 1000, UploadInput::Disconnected)
+            }
+            UploadEffect::Sample { with_tables } => {
                 let accounts = cluster.tables.accounts.clone().filter(|_| !self.is_etcd);
                 let tables = with_tables.then(|| Tables { accounts, ..cluster.tables.clone() });
-                let reading = Reading { cluster_id: cluster.id, revision: cluster.revision, tables };
-                self.respond(p, 200, Input::Sampled(reading));
+                let reading = ClusterReading { cluster_id: cluster.id, revision: cluster.revision, tables };
+                self.respond(p, 200, UploadInput::Sampled(reading));
             }
-            Effect::Watch { start_revision } => {
+            UploadEffect::Watch { start_revision } => {
                 process.watch = Some((start_revision, cluster.position_of(start_revision)))
             }
-            Effect::CancelWatch => process.watch = None,
-            Effect::Download if fails || !process.is_connected => {
-                self.respond(p, 1000, Input::DownloadFailed)
+            UploadEffect::CancelWatch => process.watch = None,
+            UploadEffect::Download if fails || !process.is_connected => {
+                self.respond(p, 1000, UploadInput::DownloadFailed)
             }
-            Effect::Download => {
+            UploadEffect::Download => {
                 process.snapshot = Some(cluster.snapshot().into());
                 let hash = std::array::from_fn(|_| self.rng.next() as u8);
-                let download = Download { revision: cluster.revision, hash, bytes: 0 };
-                self.respond(p, 4000, Input::Downloaded(download));
+                let download = BaseDownload { revision: cluster.revision, hash, bytes: 0 };
+                self.respond(p, 4000, UploadInput::Downloaded(download));
             }
-            Effect::DiscardSnapshot => process.snapshot = None,
-            Effect::Store(task) => self.send(p, task, fails || self.now_ms < self.store_down_until_ms),
-            Effect::Reset => process.reset(),
-            Effect::Note(note) => self.on_note(note),
+            UploadEffect::DiscardSnapshot => process.snapshot = None,
+            UploadEffect::Store(task) => self.send(p, task, fails || self.now_ms < self.store_down_until_ms),
+            UploadEffect::Reset => process.reset(),
+            UploadEffect::Note(note) => self.on_note(note),
         }
     }
 
-    fn respond(&mut self, p: usize, within_ms: u64, input: Input) {
+    fn respond(&mut self, p: usize, within_ms: u64, input: UploadInput) {
         self.schedule(within_ms, Event::Response(p, self.processes[p].session, input));
     }
 
@@ -162,7 +169,7 @@ impl World {
             let within_ms = if self.fails() { 30_000 } else { 200 };
             return self.schedule(within_ms, Event::Request(request));
         }
-        self.respond(p, 10_000, Input::StoreFailed(task));
+        self.respond(p, 10_000, UploadInput::StoreFailed(task));
         if self.rng.chance(0.5) {
             self.marks.insert("late request");
             self.schedule(60_000, Event::Request(request));
@@ -172,26 +179,31 @@ impl World {
     pub fn on_request(&mut self, Request { task, snapshot, sender }: Request) {
         let reads_left = self.fails().then(|| self.rng.below(10));
         self.store.reads_left.set(reads_left);
-        self.store.false_fault = *self.surroundings.pick(&[None, Some(Fault::Missing), Some(Fault::Altered)]);
+        self.store.false_fault =
+            *self.surroundings.pick(&[None, Some(ObjectFault::Missing), Some(ObjectFault::Altered)]);
         let result = self.perform_task(task.clone(), snapshot);
         self.store.reads_left.set(None);
         if matches!(task, Task::Remove(_)) && self.store.bases_max.is_none() {
             self.check_retention();
         }
         if let Some((p, session)) = sender {
-            self.schedule(200, Event::Response(p, session, result.unwrap_or(Input::StoreFailed(task))));
+            self.schedule(200, Event::Response(p, session, result.unwrap_or(UploadInput::StoreFailed(task))));
         }
     }
 
-    fn perform_task(&mut self, task: Task, snapshot: Option<Rc<Snapshot>>) -> Result<Input, ReadError> {
+    fn perform_task(
+        &mut self,
+        task: Task,
+        snapshot: Option<Rc<Snapshot>>,
+    ) -> Result<UploadInput, ObjectReadError> {
         let snapshot = || snapshot.expect("the uploader has downloaded a snapshot");
         let is_contended = self.fails();
         let store = &mut self.store;
         Ok(match task {
-            Task::ReadCatalog => Input::Listed(Catalog::read(store)?),
-            Task::Create(..) | Task::Upload(_) if store.is_full() => Input::StoreFailed(task),
+            Task::ReadCatalog => UploadInput::Listed(Catalog::read(store)?),
+            Task::Create(..) | Task::Upload(_) if store.is_full() => UploadInput::StoreFailed(task),
             Task::Create(name, _) if is_contended || store.objects.contains_key(&Name::Link(name)) => {
-                Input::Exists
+                UploadInput::Exists
             }
             Task::Create(name, bytes) => {
                 let later = store.objects.range(Name::Link(name)..).next();
@@ -199,41 +211,47 @@ impl World {
                     matches!(later, Some((Name::Link(later), _)) if later.generation == name.generation);
                 self.marks.extend(is_stray.then_some("stray link"));
                 store.objects.insert(Name::Link(name), Object::Bytes(bytes));
-                Input::Created
+                UploadInput::Created
             }
             Task::Read(name) => match store.link(name) {
-                Err(ReadError::Damaged(damage)) => Input::Read(Err(damage.fault)),
-                link => Input::Read(Ok(link?.head().into())),
+                Err(ObjectReadError::Damaged(damage)) => UploadInput::Read(Err(damage.fault)),
+                link => UploadInput::Read(Ok(link?.head().into())),
             },
             Task::Compare(generation) => {
                 let continuity = check::continuity(store, &generation, |visit| Ok(snapshot().read(visit)))?;
                 self.marks.extend((continuity == Continuity::Seamless).then_some("seamless"));
-                Input::Compared(continuity)
+                UploadInput::Compared(continuity)
             }
             Task::Upload(name) => {
                 store.objects.insert(name, Object::Snapshot(snapshot()));
-                Input::Uploaded
+                UploadInput::Uploaded
             }
-            Task::Check(generation, base) => Input::Checked(check::check_base(store, *generation, &base)?),
+            Task::Check(generation, base) => {
+                UploadInput::Checked(check::check_base(store, *generation, &base)?)
+            }
             Task::Remove(names) => {
                 self.marks.extend(matches!(names[0], Name::Base { .. }).then_some("base removed"));
                 let count = store.reads_left.get().map_or(names.len(), |left| names.len().min(left as usize));
                 names[..count].iter().for_each(|name| store.remove(*name));
-                if count == names.len() { Input::Removed } else { Input::StoreFailed(Task::Remove(names)) }
+                if count == names.len() {
+                    UploadInput::Removed
+                } else {
+                    UploadInput::StoreFailed(Task::Remove(names))
+                }
             }
         })
     }
 
-    fn on_note(&mut self, note: Note) {
+    fn on_note(&mut self, note: UploadNote) {
         self.marks.insert(match note {
-            Note::Head(head) if head.summary.cursor.is_open => "open revision",
-            Note::Continued { .. } => "continued",
-            Note::NewGeneration { generation: 2.., .. } => "new generation",
-            Note::Gap { .. } => "gap",
-            Note::CheckFailed(Finding::Damaged(_)) => "check failed",
-            Note::ClockStep(_) => "clock step",
-            Note::Suspected(_) if !self.is_damaged => "false damage",
-            Note::StandingBy => "standby",
+            UploadNote::Head(head) if head.summary.cursor.is_open => "open revision",
+            UploadNote::Continued { .. } => "continued",
+            UploadNote::NewGeneration { generation: 2.., .. } => "new generation",
+            UploadNote::Gap { .. } => "gap",
+            UploadNote::CheckFailed(Finding::Damaged(_)) => "check failed",
+            UploadNote::ClockStep(_) => "clock step",
+            UploadNote::Suspected(_) if !self.is_damaged => "false damage",
+            UploadNote::StandingBy => "standby",
             _ => return,
         });
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use holdfast_archive::link::{BaseFile, Link};
 use holdfast_archive::names::{LinkName, Name};
-use holdfast_archive::objects::{BaseState, Fault, Objects, ReadError, Visit};
+use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects, Visit};
 use holdfast_core::backup::Backup;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::mvcc::Record;
@@ -18,7 +18,7 @@ pub struct Store {
     /// Reads fail after this many more.
     pub reads_left: Cell<Option<u64>>,
     /// What the failing read reports, instead of an error of the store. That happens once to each object.
-    pub false_fault: Option<Fault>,
+    pub false_fault: Option<ObjectFault>,
     wronged: RefCell<BTreeSet<Name>>,
     /// With so many bases, the store refuses all writes.
     pub bases_max: Option<usize>,
@@ -62,35 +62,35 @@ impl Store {
         copy
     }
 
-    fn get(&self, name: Name) -> Result<&Object, ReadError> {
+    fn get(&self, name: Name) -> Result<&Object, ObjectReadError> {
         if self.reads_left.replace(self.reads_left.get().map(|left| left.saturating_sub(1))) == Some(0) {
             if let Some(fault) = self.false_fault.filter(|_| self.wronged.borrow_mut().insert(name)) {
                 self.reads_left.set(None);
                 return Err(fault.of(name));
             }
-            return Err(ReadError::Unavailable("the store has failed".to_owned()));
+            return Err(ObjectReadError::Unavailable("the store has failed".to_owned()));
         }
-        self.objects.get(&name).ok_or(Fault::Missing.of(name))
+        self.objects.get(&name).ok_or(ObjectFault::Missing.of(name))
     }
 }
 
 impl Objects for Store {
-    fn list(&self) -> Result<Vec<Name>, ReadError> {
+    fn list(&self) -> Result<Vec<Name>, ObjectReadError> {
         Ok(self.objects.keys().copied().collect())
     }
 
-    fn link(&self, name: LinkName) -> Result<Link, ReadError> {
+    fn link(&self, name: LinkName) -> Result<Link, ObjectReadError> {
         let Object::Bytes(bytes) = self.get(Name::Link(name))? else {
             panic!("a snapshot has the name of a link")
         };
         Link::decode(name, bytes.clone())
     }
 
-    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
+    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ObjectReadError> {
         let name = Name::Base { generation, name: file.name };
         match self.get(name)? {
             Object::Snapshot(snapshot) => Ok(snapshot.read(visit)),
-            Object::Bytes(_) => Err(Fault::Altered.of(name)),
+            Object::Bytes(_) => Err(ObjectFault::Altered.of(name)),
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use holdfast_archive::link::Moment;
+use holdfast_archive::link::ArchivedMoment;
 use holdfast_archive::names::Name;
 use holdfast_archive::replay::Goal;
 use holdfast_archive::reservations::Claim;
 use holdfast_archive::restore::Restored;
-use holdfast_archive::uploader::{Input, Settings, Uploader};
+use holdfast_archive::uploader::{UploadInput, UploadSettings, Uploader};
 use holdfast_core::base::KeyRange;
 use holdfast_sim::rng::Rng;
 
@@ -33,7 +33,7 @@ pub struct World {
     /// By time and by number.
     events: BTreeMap<(u64, u64), Event>,
     event_count: u64,
-    pub settings: Settings,
+    pub settings: UploadSettings,
     pub processes: Vec<Process>,
     /// The last one is running.
     pub clusters: Vec<Cluster>,
@@ -72,13 +72,13 @@ impl WrongClock {
 pub enum Event {
     Request(Request),
     /// For a process in a session.
-    Response(usize, u64, Input),
+    Response(usize, u64, UploadInput),
 }
 
 impl World {
     pub fn new(seed: u64, is_traced: bool) -> World {
         let mut rng = Rng::named(seed, "archive");
-        let settings = Settings {
+        let settings = UploadSettings {
             base_interval_ms: rng.log_between(3000, 40_000),
             delta_interval_ms: rng.log_between(500, 5000),
             keep: rng.weighted(&[1, 10, 5, 5]),
@@ -151,7 +151,7 @@ impl World {
         self.run_calmly(duration_ms);
         self.processes[p].clock_ahead_ms -= ahead_ms;
 
-        let last_ms = self.unix_ms() + ahead_ms + SKEW_MS_MAX + Moment::PRECISION_MS;
+        let last_ms = self.unix_ms() + ahead_ms + SKEW_MS_MAX + ArchivedMoment::PRECISION_MS;
         self.wrong_clocks.push(WrongClock { shown_ms: first_ms..=last_ms, ahead_ms, is_unnoticed });
     }
 
@@ -171,7 +171,7 @@ impl World {
             }
             for p in 0..self.processes.len() {
                 if self.processes[p].sleeps_until_ms <= self.now_ms {
-                    self.step(p, Input::Tick);
+                    self.step(p, UploadInput::Tick);
                     while !self.fails() && self.deliver_events(p) {}
                 }
             }

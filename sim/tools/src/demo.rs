@@ -2,7 +2,7 @@
 
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::derive;
-use holdfast_sim::run::{Failure, Report, arguments, program, run_plan, run_world};
+use holdfast_sim::run::{Failure, SeedReport, arguments, program, run_plan, run_world};
 use holdfast_sim::world::{RunOutput, World};
 
 use crate::explain::{Page, Subject, Window};
@@ -21,7 +21,7 @@ const SEEDS_MAX: u64 = 2000;
 /// A scenario that was run.
 pub struct DemoRun {
     pub about: String,
-    pub report: Report,
+    pub report: SeedReport,
     pub lines: Vec<String>,
     pub page: Page,
 }
@@ -61,7 +61,7 @@ fn plan_with_bug(seed: u64) -> Plan {
     Plan { planted: Some(PLANTED), ..Plan::draw_sized(seed, Profile::LeaderIsolation, 3) }
 }
 
-fn run_with_page(plan: Plan) -> Result<(Result<Report, Failure>, RunOutput, Page), String> {
+fn run_with_page(plan: Plan) -> Result<(Result<SeedReport, Failure>, RunOutput, Page), String> {
     let arguments = arguments(&plan);
     let (result, output) = run_world(World::new(plan, false).with_record());
     let replay = format!("{program} replay {arguments}", program = program());

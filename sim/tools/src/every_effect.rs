@@ -190,7 +190,7 @@ pub fn run_all(scenarios: &[EffectScenario], seed: u64, step: usize, jobs: usize
 }
 
 impl VariantResults {
-    fn take(&mut self, variant: Variant, result: Result<holdfast_sim::run::Report, Failure>) {
+    fn take(&mut self, variant: Variant, result: Result<holdfast_sim::run::SeedReport, Failure>) {
         self.variants += 1;
         match result {
             Ok(report) => {

@@ -2,8 +2,8 @@
 
 pub mod advice;
 
-use holdfast_incident::scenario::{self, Kind, is_repeated};
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::scenario::{self, IncidentKind, is_repeated};
+use holdfast_incident::why::{self, WhyAnswer};
 use holdfast_incident::words::{printable, time};
 use holdfast_scenarios::Action;
 use holdfast_sim::describe;
@@ -26,7 +26,7 @@ const CLOCK_ERROR_MS: i64 = 100;
 /// The event of an incident, as it has happened in a replay.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    pub answer: Answer,
+    pub answer: WhyAnswer,
     /// Whether it has happened in the same way as in the incident.
     pub is_same: bool,
     /// Whether the holder has given up while its lease still existed.
@@ -39,16 +39,19 @@ pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Outcome>, Box<
     let (result, mut output) = run_world(World::new(plan, false).with_timelines());
     result?;
     let incident = output.incident.take().expect("a run without a failure ends its faults");
-    let judged =
-        |answer: Answer| Outcome { is_same: is_repeated(table.cause, &answer), answer, has_given_up: false };
+    let judged = |answer: WhyAnswer| Outcome {
+        is_same: is_repeated(table.cause, &answer),
+        answer,
+        has_given_up: false,
+    };
 
     Ok(match table.kind {
-        Kind::Leader => scenario::outcome(incident, None).map(judged),
-        Kind::LostLock => lost_lock(&output, scenario::outcome(incident, Some(LEASE.0)).map(judged)),
-        Kind::LateExpiry => {
+        IncidentKind::Leader => scenario::outcome(incident, None).map(judged),
+        IncidentKind::LostLock => lost_lock(&output, scenario::outcome(incident, Some(LEASE.0)).map(judged)),
+        IncidentKind::LateExpiry => {
             late_expiry(&output, table, scenario::outcome(incident, Some(LEASE.0)).map(judged))
         }
-        Kind::SplitBrain => split_brain(&output),
+        IncidentKind::SplitBrain => split_brain(&output),
     })
 }
 
@@ -59,7 +62,7 @@ fn lost_lock(output: &RunOutput, expiry: Option<Outcome>) -> Option<Outcome> {
     };
     let given_up_ms = time_ms(output, at_ns);
     let mut outcome =
-        expiry.unwrap_or(Outcome { answer: Answer::default(), is_same: false, has_given_up: false });
+        expiry.unwrap_or(Outcome { answer: WhyAnswer::default(), is_same: false, has_given_up: false });
 
     outcome.has_given_up = outcome.answer.happened_at_ms().is_none_or(|expired_ms| given_up_ms < expired_ms);
     let reason = match ending {
@@ -76,7 +79,7 @@ fn late_expiry(output: &RunOutput, table: &IncidentTable, expiry: Option<Outcome
     let record = output.holders.first()?;
     let due_ns = record.renewals_ns.last()? + record.holder.ttl_s * SECOND;
     let Some(outcome) = expiry else {
-        let answer = Answer::plain("The lease still exists at the end of the run.".to_owned());
+        let answer = WhyAnswer::plain("The lease still exists at the end of the run.".to_owned());
         return record.ended.map(|_| Outcome { answer, is_same: false, has_given_up: false });
     };
 
@@ -91,7 +94,8 @@ fn split_brain(output: &RunOutput) -> Option<Outcome> {
     let split = output.forks.splits.first()?;
     let leaders: Vec<String> = split.leaders.iter().map(|m| printable(&output.plan.names.of(*m))).collect();
     let since = time(time_ms(output, split.span_ns.start));
-    let answer = Answer::plain(format!("From {since} on, {} lead separate clusters.", leaders.join(" and ")));
+    let answer =
+        WhyAnswer::plain(format!("From {since} on, {} lead separate clusters.", leaders.join(" and ")));
     Some(Outcome { answer, is_same: true, has_given_up: false })
 }
 
@@ -117,7 +121,7 @@ pub fn clock_warning(output: &RunOutput) -> Option<String> {
 
 /// Explains the expiry or the new leader of a run as the console does in production: from the members' timelines,
 /// without knowing the faults. It asks when they are over, and the members run again.
-pub fn ask_members(output: &RunOutput, symptom: Symptom) -> Option<Answer> {
+pub fn ask_members(output: &RunOutput, symptom: Symptom) -> Option<WhyAnswer> {
     let incident = || {
         let mut world = World::new((*output.plan).clone(), false).with_timelines();
         world.schedule_first_events();

@@ -26,7 +26,7 @@ pub use ring::Ring;
 pub use scenarios::check_names;
 use tools::{Tool, Tools};
 pub use tree::Tree;
-use trial::{Trial, Verdict};
+use trial::{Trial, TrialResult};
 
 /// Number of seeds in the first run with a mutant, and the most in a later one. The first run is short because it
 /// detects most mutants, and endless loops.
@@ -239,7 +239,7 @@ impl MutationRun {
             return Ok(trial);
         }
         std::fs::copy(tree.build()?, &clean_tool).map_err(|error| MutationError::io(&clean_tool, error))?;
-        let Verdict { seeds, failed_check, cpu_time, .. } = trial.run("run", self.base, CONTROL_SEEDS)?;
+        let TrialResult { seeds, failed_check, cpu_time, .. } = trial.run("run", self.base, CONTROL_SEEDS)?;
         let outcome = outcome(tree, seeds, cpu_time, failed_check.clone());
         print(&describe(CONTROL, &outcome));
         if let Some((check, message)) = failed_check {
@@ -261,7 +261,7 @@ impl MutationRun {
         let with_profile = Trial { profile: patch.profile.clone(), ..trial.clone() };
         let seeds_with_profile = if patch.profile.is_some() { self.seeds.div_ceil(PROFILE_SHARE) } else { 0 };
         let first = match seeds_with_profile {
-            0 => Verdict::default(),
+            0 => TrialResult::default(),
             seeds => with_profile.run("run", self.base, seeds)?,
         };
         check_clean(&Trial { profile: patch.profile.clone(), ..clean.clone() }, "run", self.base, &first)?;
@@ -320,7 +320,7 @@ fn outcome(tree: &Tree, seeds: u64, cpu_time: Duration, killed: Option<(String, 
 }
 
 /// Checks that a seed that failed with a mutant passes without it.
-fn check_clean(clean: &Trial, command: &str, base: u64, verdict: &Verdict) -> Result<(), MutationError> {
+fn check_clean(clean: &Trial, command: &str, base: u64, verdict: &TrialResult) -> Result<(), MutationError> {
     if verdict.failed_check.is_none() {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_incident::{Cause, Event, Incident, why};
+use holdfast_incident::{Incident, TimelineEvent, TroubleCause, why};
 use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::scenario::Scenario;
@@ -161,7 +161,7 @@ fn holder_that_gives_up_without_a_majority_is_not_blamed() {
         cause = 'killed'",
     );
     let answer = why::lease(&incident, LEASE.0);
-    assert_eq!(answer.causes, [Cause::Killed], "{answer:?}");
+    assert_eq!(answer.causes, [TroubleCause::Killed], "{answer:?}");
     assert!(answer.sentences.join(" ").contains("The cluster had no leader"));
 }
 
@@ -183,13 +183,13 @@ fn pause_counts_against_the_shortest_election_timeout() {
         "step = [{ at = '2s', pause = { member = 0, lasts = '3s' } }]\n[incident]\ncause = 'paused'",
     );
     for entry in &mut incident.timelines[2].entries {
-        if let Event::Started(run) = &mut entry.event {
+        if let TimelineEvent::Started(run) = &mut entry.event {
             run.election_ms = 20_000;
         }
     }
 
     let answer = why::leader(&incident, i64::MAX);
-    assert_eq!(answer.causes, [Cause::Paused], "{answer:?}");
+    assert_eq!(answer.causes, [TroubleCause::Paused], "{answer:?}");
     assert_has(&answer.sentences.join(" "), &["should be equal, but are 1 s on m0 and m1, and up to 20 s"]);
 }
 
@@ -200,7 +200,7 @@ fn settings_that_look_like_lost_messages_are_named() {
 
     let mut with_rare_heartbeats = incident(cut);
     for entry in &mut with_rare_heartbeats.timelines[0].entries {
-        if let Event::Started(run) = &mut entry.event {
+        if let TimelineEvent::Started(run) = &mut entry.event {
             (run.heartbeat_ms, run.election_ms) = (1500, 7500);
         }
     }
@@ -209,10 +209,12 @@ fn settings_that_look_like_lost_messages_are_named() {
     let mut with_certificate = incident(cut);
     let member = with_certificate.timelines[1].member;
     let entries = &mut with_certificate.timelines[0].entries;
-    let silent =
-        entries.iter().rposition(|it| matches!(it.event, Event::Silent { .. })).expect("it is cut off");
+    let silent = entries
+        .iter()
+        .rposition(|it| matches!(it.event, TimelineEvent::Silent { .. }))
+        .expect("it is cut off");
     entries.insert(silent, entries[silent].clone());
-    entries[silent].event = Event::Disconnected { member, why: "certificate expired".to_owned() };
+    entries[silent].event = TimelineEvent::Disconnected { member, why: "certificate expired".to_owned() };
     assert_has(&text(with_certificate), &["A certificate was refused between m0 and m1"]);
 }
 

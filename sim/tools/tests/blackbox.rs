@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
-use holdfast_sim::blackbox::{Verdict, check};
+use holdfast_sim::blackbox::{Judgement, check};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::derive;
 use holdfast_sim::threads;
@@ -56,9 +56,9 @@ fn check_history(p: u64, profile: Profile, n: u64, totals: &Mutex<Totals>) {
     let verdict = check(&history);
     let spent_ms = start.elapsed().as_secs_f64() * 1e3;
     let undecided = match verdict {
-        Verdict::Ok => None,
-        Verdict::Violation(conflict) => panic!("{profile:?} {n}: {conflict}"),
-        Verdict::Undecided { why } => Some(format!("{profile:?} {n}: {why}")),
+        Judgement::Ok => None,
+        Judgement::Violation(conflict) => panic!("{profile:?} {n}: {conflict}"),
+        Judgement::Undecided { why } => Some(format!("{profile:?} {n}: {why}")),
     };
     let mut totals = totals.lock().expect("no thread panics while it holds the lock");
     totals.spent_ms.push(spent_ms);

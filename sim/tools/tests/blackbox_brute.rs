@@ -19,7 +19,7 @@ use holdfast_core::request::{
 use holdfast_core::status::Status;
 use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
-use holdfast_sim::blackbox::{self, Verdict};
+use holdfast_sim::blackbox::{self, Judgement};
 use holdfast_sim::checks;
 use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::history::{
@@ -471,9 +471,9 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
     let brute = is_explained(&clients);
     let verdict = blackbox::check(&clients);
     let is_ok = match &verdict {
-        Verdict::Ok => true,
-        Verdict::Violation(_) => false,
-        Verdict::Undecided { why } => panic!("history {n} {name}: {why}"),
+        Judgement::Ok => true,
+        Judgement::Violation(_) => false,
+        Judgement::Undecided { why } => panic!("history {n} {name}: {why}"),
     };
     assert_eq!(is_ok, brute, "history {n} {name}: {verdict:?}\n{clients:?}");
     (brute, checks::history::check(history).is_ok())

@@ -20,7 +20,7 @@ mod writes;
 
 use cluster::ModelCluster;
 use holdfast_sim::blackbox::history::ClientHistory;
-use holdfast_sim::blackbox::{self, Verdict};
+use holdfast_sim::blackbox::{self, Judgement};
 use holdfast_sim::checks;
 use holdfast_sim::history::History;
 
@@ -129,9 +129,9 @@ impl Example {
                 checks::history::check(&self.history).err().map(|violation| (violation.check, violation.what))
             }
             Checker::Clients => match blackbox::check(&ClientHistory::from(&self.history)) {
-                Verdict::Ok => None,
-                Verdict::Violation(conflict) => Some((conflict.check, conflict.what)),
-                Verdict::Undecided { why } => Some(("undecided", why)),
+                Judgement::Ok => None,
+                Judgement::Violation(conflict) => Some((conflict.check, conflict.what)),
+                Judgement::Undecided { why } => Some(("undecided", why)),
             },
         };
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run_check));

@@ -11,9 +11,9 @@ use std::path::Path;
 
 use holdfast_core::Request;
 use holdfast_incident::go_client::renewal_interval_ms;
-use holdfast_incident::scenario::{self, Kind};
-use holdfast_incident::why::Answer;
-use holdfast_incident::{Cause, Event, Incident, file, why};
+use holdfast_incident::scenario::{self, IncidentKind};
+use holdfast_incident::why::WhyAnswer;
+use holdfast_incident::{Incident, TimelineEvent, TroubleCause, file, why};
 use holdfast_report::Group::Ring1;
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
@@ -72,16 +72,16 @@ const LOOKALIKES: [(Question, Fault); 5] = [
 ];
 
 impl Fault {
-    fn cause(self) -> Cause {
+    fn cause(self) -> TroubleCause {
         match self {
-            Partition => Cause::Partition,
-            LostSends | LostReceipts => Cause::OneWayLoss,
-            Pause => Cause::Paused,
-            Kill | RestartLoop => Cause::Killed,
-            SlowMember | SlowCluster => Cause::SlowNetwork,
-            Overload => Cause::Overload,
-            StalledDisk => Cause::StalledDisk,
-            HolderStops | HolderCutOff => Cause::SilentHolder,
+            Partition => TroubleCause::Partition,
+            LostSends | LostReceipts => TroubleCause::OneWayLoss,
+            Pause => TroubleCause::Paused,
+            Kill | RestartLoop => TroubleCause::Killed,
+            SlowMember | SlowCluster => TroubleCause::SlowNetwork,
+            Overload => TroubleCause::Overload,
+            StalledDisk => TroubleCause::StalledDisk,
+            HolderStops | HolderCutOff => TroubleCause::SilentHolder,
         }
     }
 
@@ -135,14 +135,14 @@ impl Fault {
 }
 
 /// Whether it is true to name a cause, though perhaps not exact.
-fn is_true(faults: &[Fault], cause: Cause) -> bool {
+fn is_true(faults: &[Fault], cause: TroubleCause) -> bool {
     let of_network = faults.iter().filter(|fault| fault.is_of_network()).count();
     faults.iter().any(|fault| fault.cause() == cause)
         || match cause {
-            Cause::Unreachable => true,
-            Cause::Network => of_network > 0,
+            TroubleCause::Unreachable => true,
+            TroubleCause::Network => of_network > 0,
             // Two losses in one direction each can cut a link in both.
-            Cause::Partition => of_network > 1,
+            TroubleCause::Partition => of_network > 1,
             _ => false,
         }
 }
@@ -241,7 +241,7 @@ fn parse(text: String) -> Scenario {
 }
 
 /// The timelines of a run, and the answer to the question. `None`: the faults have had no such effect.
-fn run(seed: u64, question: Question, faults: &[Fault]) -> Option<(Incident, Answer)> {
+fn run(seed: u64, question: Question, faults: &[Fault]) -> Option<(Incident, WhyAnswer)> {
     let (result, output) = run_world(World::new(plan(seed, question, faults), false).with_timelines());
     result.unwrap_or_else(|failure| panic!("{question:?} {faults:?}: {failure}"));
     let incident = output.incident.expect("the faults have ended");
@@ -257,7 +257,7 @@ struct Grades {
 }
 
 impl Grades {
-    fn add(&mut self, seed: u64, faults: &[Fault], answer: &Answer) {
+    fn add(&mut self, seed: u64, faults: &[Fault], answer: &WhyAnswer) {
         let text = || format!("seed {seed}, {faults:?}: {}", answer.sentences.join(" "));
         if answer.causes.iter().any(|cause| !is_true(faults, *cause)) {
             println!("wrong: {}", text());
@@ -362,7 +362,7 @@ fn assert_named_and_repeated(text: &str) {
     for seed in 1..=10 {
         let (_, output) = run_world(World::new(original.plan(seed), false).with_timelines());
         let incident = output.incident.expect("the faults have ended");
-        let lease = (table.kind == Kind::LostLock).then_some(LEASE.0);
+        let lease = (table.kind == IncidentKind::LostLock).then_some(LEASE.0);
         let answer = scenario::outcome(incident.clone(), lease).expect("the fault has its effect");
         assert_eq!(answer.causes, [table.cause], "seed {seed}: {answer:?}");
         let written = parse(scenario::write(&incident, &answer).expect("there is a fault"));
@@ -415,7 +415,7 @@ fn restart_loop_is_reported_and_replayed_to_its_end() {
     let (_, output) = run_world(World::new(original.plan(1), false).with_timelines());
     let incident = output.incident.expect("the faults have ended");
     let answer = why::lease(&incident, LEASE.0);
-    assert_eq!(answer.causes, [Cause::Killed]);
+    assert_eq!(answer.causes, [TroubleCause::Killed]);
     assert!(answer.sentences.iter().any(|it| it.starts_with("m1 has restarted 10 times")), "{answer:?}");
     let written = parse(scenario::write(&incident, &answer).expect("there is a fault"));
     let longer = written.with(Variation { ttl_s: Some(30), ..Variation::default() }).expect("the TTL fits");
@@ -429,7 +429,7 @@ fn scenario_names_what_the_timelines_do_not_show() {
         let (mut incident, _) = run(1, Question::Lease, &[fault]).expect("the lease expires");
         if !is_read {
             incident.timelines.retain(|timeline| {
-                timeline.entries.iter().all(|it| !matches!(it.event, Event::Paused { .. }))
+                timeline.entries.iter().all(|it| !matches!(it.event, TimelineEvent::Paused { .. }))
             });
         }
         let written =
@@ -520,14 +520,15 @@ fn story_of_an_incident_has_the_times_of_its_steps() {
 fn file_that_is_cut_anywhere_is_read_without_a_wrong_cause() {
     let (incident, _) = run(1, Question::Lease, &[Pause]).expect("the lease expires");
     let text = file::write(&incident);
-    assert_eq!(file::read(text.as_bytes()), Ok((incident, file::Damage::default())));
+    assert_eq!(file::read(text.as_bytes()), Ok((incident, file::IncidentDamage::default())));
     let header_bytes = text.find('\n').expect("the file has lines");
     for length in (header_bytes..text.len() - 1).step_by(7) {
         let (part, damage) = file::read(&text.as_bytes()[..length]).expect("the header is whole");
         assert!(damage.is_cut);
         for answer in why::all(&part, None) {
-            let is_true =
-                |cause: &Cause| [Cause::Paused, Cause::Unreachable, Cause::Transfer].contains(cause);
+            let is_true = |cause: &TroubleCause| {
+                [TroubleCause::Paused, TroubleCause::Unreachable, TroubleCause::Transfer].contains(cause)
+            };
             assert!(answer.causes.iter().all(is_true), "{length} bytes: {answer:?}");
         }
     }

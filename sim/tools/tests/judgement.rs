@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_incident::go_client::renewal_interval_ms;
-use holdfast_incident::scenario::Kind;
+use holdfast_incident::scenario::IncidentKind;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::incident::Variation;
@@ -139,7 +139,8 @@ fn scenario_and_incident_with_the_same_fault_need_about_the_same_ttl() {
         "'at 1s holder ann ttl=5 to=m1', 'at 2200ms pause m1 8900ms'",
         "event = 'lost_lock'\ncause = 'paused'",
     );
-    let advice = recommend(&saved, Kind::LostLock, 2).expect("all checks pass").expect("the pause ends");
+    let advice =
+        recommend(&saved, IncidentKind::LostLock, 2).expect("all checks pass").expect("the pause ends");
     assert!(advice.variation.ttl_s.is_some_and(|it| it.abs_diff(ttl_s) <= 2), "{advice:?}, {ttl_s}");
 }
 

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use bytes::Bytes;
 use holdfast_net::peer::PeerTransport;
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{TlsDialer, TlsSettings};
 use http_body_util::{BodyExt, Full};
 use serde_json::{Value, json};
 use tonic::body::Body;
@@ -99,13 +99,13 @@ impl ControlPlane {
 
     async fn try_connect(&self) -> Result<Api, String> {
         let path = |name: &str| self.directory.join(name).display().to_string();
-        let settings = Settings {
+        let settings = TlsSettings {
             trusted_ca_file: path("ca.pem"),
             cert_file: path("admin.pem"),
             key_file: path("admin.key"),
-            ..Settings::default()
+            ..TlsSettings::default()
         };
-        let connector = Connector::new(settings).expect("the certificates were written");
+        let connector = TlsDialer::new(settings).expect("the certificates were written");
         PeerTransport::secure(connector).channel(&self.url).await.map(Api).map_err(|error| error.to_string())
     }
 }

@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_core::backup::{Restore, RestoreError};
 use holdfast_core::base::{LogIndex, Lsn, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::{Header, Reader, Writer};
+use holdfast_core::checkpoint::{CheckpointDecoder, CheckpointEncoder, CheckpointHeader};
 use holdfast_core::disk::BLOCK_LEN;
 use holdfast_core::request::Request;
 use holdfast_core::snapshot::{StateDecoder, StateEncoder};
@@ -16,7 +16,7 @@ use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{
     Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, RawFrame, Replay, SegmentHeader,
 };
-use holdfast_net::backup::{ReadError, Snapshot};
+use holdfast_net::backup::{Snapshot, SnapshotReadError};
 use holdfast_net::convert;
 
 use super::requests::{Member, bootstrap, identity};
@@ -153,15 +153,15 @@ pub fn wal_seeds() -> Vec<Vec<u8>> {
 /// Builds a checkpoint from the input, and restores the state.
 pub fn checkpoint(input: &[u8]) -> String {
     let (parts, hits) = parts(input);
-    let header = Header { identity: identity(&bootstrap()), index: LogIndex(9), term: Term(2) };
+    let header = CheckpointHeader { identity: identity(&bootstrap()), index: LogIndex(9), term: Term(2) };
     let mut file = BytesMut::new();
-    let mut writer = Writer::begin(&header, &mut file);
+    let mut writer = CheckpointEncoder::begin(&header, &mut file);
     for (kind, bytes) in parts {
         writer.record(kind % 32, bytes, &mut file);
     }
     writer.finish(&mut file);
     damage(&mut file, hits);
-    let (mut reader, mut restorer) = (Reader::new(), StateDecoder::new(STATE_VERSION));
+    let (mut reader, mut restorer) = (CheckpointDecoder::new(), StateDecoder::new(STATE_VERSION));
     let read = reader.feed(&file, &mut |record| restorer.record(record.kind, record.bytes).map_err(|e| e.0));
     match read.and_then(|()| reader.finish()) {
         Err(fault) => without_numbers(fault),
@@ -180,7 +180,7 @@ pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
     let seed = |member: &Member| {
         let state = member.driver.node.state();
         let mut run = StateEncoder::begin(state, identity(&bootstrap()));
-        let (mut reader, mut records) = (Reader::new(), Vec::new());
+        let (mut reader, mut records) = (CheckpointDecoder::new(), Vec::new());
         while !run.is_finished() {
             let (CheckpointStep::Begin { bytes, .. }
             | CheckpointStep::Piece { bytes }
@@ -217,11 +217,11 @@ pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
 /// Restores the state from the input as a snapshot.
 pub fn snapshot(input: &[u8]) -> String {
     enum Stop {
-        Read(ReadError),
+        Read(SnapshotReadError),
         Restore(RestoreError),
     }
-    impl From<ReadError> for Stop {
-        fn from(error: ReadError) -> Stop {
+    impl From<SnapshotReadError> for Stop {
+        fn from(error: SnapshotReadError) -> Stop {
             Stop::Read(error)
         }
     }

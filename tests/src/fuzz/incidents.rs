@@ -7,7 +7,7 @@ use holdfast_core::boundary::{Effect, Effects, Input, Limits, StreamOp};
 use holdfast_core::node::{Config, Start};
 use holdfast_core::recover::Listed;
 use holdfast_core::request::{AuthRequest, Credentials, Request};
-use holdfast_incident::recording::{Opening, Recorder, Replay};
+use holdfast_incident::recording::{Opening, RecordedRun, Recorder};
 use holdfast_incident::{Incident, Timeline, file, page, scenario, why};
 use holdfast_net::convert;
 
@@ -153,7 +153,7 @@ pub fn recording(input: &[u8]) -> String {
         [&(records.len() as u32).to_le_bytes(), &crc32c::crc32c(records).to_le_bytes(), records].concat()
     });
     let file = [&Recorder::new(&opening(), &[], 0).1[..], &frames].concat();
-    let mut replay = match Replay::open(&file[..]) {
+    let mut replay = match RecordedRun::open(&file[..]) {
         Ok(replay) => replay,
         Err(why) => return without_numbers(why).chars().take(45).collect(),
     };

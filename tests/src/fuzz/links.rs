@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use holdfast_archive::catalog::Catalog;
-use holdfast_archive::link::{BaseFile, ClockStep, Contents, Head, Link};
+use holdfast_archive::link::{BaseFile, ClockStep, Head, Link, LinkContents};
 use holdfast_archive::names::{LinkName, Name};
-use holdfast_archive::objects::{BaseState, Fault, Objects, ReadError, Visit};
+use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects, Visit};
 use holdfast_archive::replay::Goal;
 use holdfast_archive::restore::Restored;
 use holdfast_archive::spans::Spans;
@@ -19,7 +19,7 @@ const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/archive-format
 #[derive(Message)]
 struct Generation {
     #[prost(message, repeated, tag = 1)]
-    links: Vec<Contents>,
+    links: Vec<LinkContents>,
 }
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Store {
 }
 
 impl Store {
-    fn of(links: Vec<Contents>) -> Store {
+    fn of(links: Vec<LinkContents>) -> Store {
         let mut store = Store::default();
         let mut head = Head { name: LinkName { generation: 1, number: 0 }, ..Head::default() };
 
@@ -51,16 +51,16 @@ impl Store {
 }
 
 impl Objects for Store {
-    fn list(&self) -> Result<Vec<Name>, ReadError> {
+    fn list(&self) -> Result<Vec<Name>, ObjectReadError> {
         Ok(self.names.clone())
     }
 
-    fn link(&self, name: LinkName) -> Result<Link, ReadError> {
+    fn link(&self, name: LinkName) -> Result<Link, ObjectReadError> {
         let bytes = name.number.checked_sub(1).and_then(|at| self.links.get(at as usize));
-        Link::decode(name, bytes.ok_or(Fault::Missing.of(Name::Link(name)))?.clone())
+        Link::decode(name, bytes.ok_or(ObjectFault::Missing.of(Name::Link(name)))?.clone())
     }
 
-    fn base(&self, _: u32, _: &BaseFile, _: Visit<'_>) -> Result<BaseState, ReadError> {
+    fn base(&self, _: u32, _: &BaseFile, _: Visit<'_>) -> Result<BaseState, ObjectReadError> {
         Ok(BaseState { backup: Backup::default(), version: ClusterVersion::OURS })
     }
 }

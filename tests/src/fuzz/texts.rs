@@ -2,7 +2,7 @@
 
 use holdfast_core::url::Url;
 use holdfast_ctl::client::endpoint::Endpoint;
-use holdfast_member::config::{ReadContext, StartAction, parse};
+use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_net::go::{duration, number, quote};
 
 use super::without_quotes;
@@ -14,7 +14,7 @@ pub fn settings(input: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let arguments = if source % 2 == 0 { "--config-file=file" } else { &text };
     let arguments: Vec<String> = arguments.lines().map(str::to_owned).collect();
-    match parse(&arguments, &ReadContext { read_file: &|_| Ok(text.to_string()), ..ReadContext::EMPTY }) {
+    match parse(&arguments, &FlagContext { read_file: &|_| Ok(text.to_string()), ..FlagContext::EMPTY }) {
         Ok(StartAction::Print(_)) => "a text".to_owned(),
         Ok(StartAction::Run(config)) => {
             assert!(!config.raft.heartbeat_interval.is_zero(), "the member would never wait");

@@ -13,7 +13,7 @@ use holdfast_net::tls::rustls::SignatureScheme;
 use holdfast_net::tls::rustls::client::danger::ServerCertVerifier;
 use holdfast_net::tls::rustls::pki_types::pem::PemObject;
 use holdfast_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use holdfast_net::tls::verify::{Allowed, Servers};
+use holdfast_net::tls::verify::{Allowed, ServerVerifier};
 use holdfast_net::tls::{Revoked, signing_key, with_explained_errors};
 
 use super::outline::{expand, of_der, take_der};
@@ -172,7 +172,7 @@ pub fn chain(input: &[u8]) -> String {
     }
     let Some(Ok(root)) = chain.first().map(Certificate::read) else { return "no root".to_owned() };
     let (server, authorities) = chain.split_last().expect("it has a root");
-    let verifier = Servers::new(Authorities::of(vec![root]), Allowed::default());
+    let verifier = ServerVerifier::new(Authorities::of(vec![root]), Allowed::default());
     let mut intermediates = authorities.get(1..).unwrap_or_default().to_vec();
     if let Err(why) = verify(&verifier, server, &intermediates) {
         assert_printable(&why);
@@ -195,7 +195,7 @@ pub fn chain(input: &[u8]) -> String {
 
 /// Errors: the text that a user sees.
 fn verify(
-    verifier: &Servers,
+    verifier: &ServerVerifier,
     server: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
 ) -> Result<(), String> {

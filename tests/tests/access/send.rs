@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
-use holdfast_net::tls::{Connector, Socket, Stream};
+use holdfast_net::tls::{Socket, Stream, TlsDialer};
 use holdfast_tests::wait::WITHIN;
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
@@ -42,7 +42,7 @@ type Sent<T = String> = Result<T, Box<dyn Error>>;
 pub struct Sender<'a> {
     way: &'a Way,
     caller: &'a Caller,
-    connector: Option<Connector>,
+    connector: Option<TlsDialer>,
     /// Calls share a connection where they can, because TLS handshakes are slow in a build for tests.
     http2: Option<http2::SendRequest<Body>>,
     http1: Option<http1::SendRequest<String>>,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{TlsDialer, TlsSettings};
 use holdfast_tests::http;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Program, Server, free_port};
@@ -216,12 +216,16 @@ impl Site {
     }
 
     /// Creates a certificate, and returns a connector that presents it.
-    pub fn connector(&self, identity: Identity) -> Connector {
+    pub fn connector(&self, identity: Identity) -> TlsDialer {
         let path = |name: &str| self.scratch.path().join(name);
         let pair = self.authority.issue(&path("client"), identity.name(), &["127.0.0.1"]);
         let (cert_file, key_file) = (text(&pair.cert), text(&pair.key));
-        let settings =
-            Settings { trusted_ca_file: text(&path("ca.pem")), cert_file, key_file, ..Settings::default() };
-        Connector::new(settings).expect("the files are valid")
+        let settings = TlsSettings {
+            trusted_ca_file: text(&path("ca.pem")),
+            cert_file,
+            key_file,
+            ..TlsSettings::default()
+        };
+        TlsDialer::new(settings).expect("the files are valid")
     }
 }

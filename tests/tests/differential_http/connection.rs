@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use holdfast_ctl::client::connect::Stream;
-use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_ctl::client::connect::AnyStream;
+use holdfast_net::tls::{Socket, TlsDialer, TlsSettings};
 use holdfast_tests::wait::WITHIN;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -18,15 +18,15 @@ pub fn post(path: &str, headers: &str, body: &str) -> String {
     request(&format!("POST {path} HTTP/1.1"), headers, body)
 }
 
-pub struct Connection(BufReader<Box<dyn Stream>>);
+pub struct Connection(BufReader<Box<dyn AnyStream>>);
 
 impl Connection {
     /// Connects to a port, with TLS if there is an authority to trust.
     pub async fn open(port: u16, ca: Option<&Path>) -> Connection {
         let socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
         let Some(ca) = ca else { return Connection(BufReader::new(Box::new(socket))) };
-        let settings = Settings { trusted_ca_file: ca.display().to_string(), ..Settings::default() };
-        let connector = Connector::new(settings).expect("the file is valid");
+        let settings = TlsSettings { trusted_ca_file: ca.display().to_string(), ..TlsSettings::default() };
+        let connector = TlsDialer::new(settings).expect("the file is valid");
         let stream = connector.connect("127.0.0.1", &[b"http/1.1"], Socket::Tcp(socket)).await;
         Connection(BufReader::new(Box::new(stream.expect("the certificate is valid"))))
     }

@@ -2,7 +2,7 @@
 
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{TlsDialer, TlsSettings};
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Schemes, Server, built, run_ctl};
 use holdfast_tests::wait::until_logged;
@@ -63,7 +63,7 @@ async fn secure_service(site: &Site, tokens: &[&str]) -> (Server, String) {
     let service =
         site.start_as("service", CLIENT_TLS, &["--cert-file", &cert, "--key-file", &key, "--bcrypt-cost=4"]);
     let unverified =
-        Connector::new(Settings { is_self_signed: true, ..Settings::default() }).expect("no files");
+        TlsDialer::new(TlsSettings { is_self_signed: true, ..TlsSettings::default() }).expect("no files");
     let channel = PeerTransport::secure(unverified).channel(&service.endpoint()).await;
     let mut client = Client::over(channel.expect("it serves"));
     for token in tokens {

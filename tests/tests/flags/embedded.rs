@@ -9,7 +9,7 @@ use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
-use holdfast_member::config::{ReadContext, StartAction, parse};
+use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_member::member::boot::node_config;
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -22,7 +22,7 @@ fn bootstrap(size: usize) -> Bootstrap {
 
 fn config(flags: &[&str], limits: Limits, cluster: &Bootstrap) -> Config {
     let flags: Vec<String> = flags.iter().chain(&["--name=m1"]).map(|flag| (*flag).to_owned()).collect();
-    let Ok(StartAction::Run(config)) = parse(&flags, &ReadContext::EMPTY) else {
+    let Ok(StartAction::Run(config)) = parse(&flags, &FlagContext::EMPTY) else {
         panic!("{flags:?} are invalid")
     };
     let member_id = cluster.member_id().expect("the member is in its own cluster");

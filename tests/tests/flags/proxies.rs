@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use futures_util::FutureExt;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Settings, Version};
+use holdfast_net::tls::{TlsSettings, TlsVersion};
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Server, free_port, http_get};
 use holdfast_tests::proxy_process::{ProxyProcess, free_address};
@@ -112,7 +112,7 @@ async fn proxy_accepts_only_the_configured_certificates_versions_and_suites() {
         ["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &site.ca, "--client-crl-file", &crl];
     let (allowed, other) =
         ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384");
-    let client = |version, suite: &str| Settings {
+    let client = |version, suite: &str| TlsSettings {
         version_min: version,
         version_max: version,
         cipher_suites: vec![suite.to_owned()],
@@ -123,14 +123,14 @@ async fn proxy_accepts_only_the_configured_certificates_versions_and_suites() {
         &[&files[..], &["--tls-max-version=TLS1.2", "--listen-cipher-suites", allowed]].concat(),
     );
     let port = proxy.address.port();
-    assert!(accepts(port, client(Version::Tls12, allowed)).await);
-    assert!(!accepts(port, client(Version::Tls12, other)).await);
-    assert!(!accepts(port, client(Version::Tls13, allowed)).await);
+    assert!(accepts(port, client(TlsVersion::Tls12, allowed)).await);
+    assert!(!accepts(port, client(TlsVersion::Tls12, other)).await);
+    assert!(!accepts(port, client(TlsVersion::Tls13, allowed)).await);
     assert!(!accepts(port, site.client(Some(&revoked))).await);
     assert!(!accepts(port, site.client(None)).await);
     let proxy = grpc_proxy(&server, &[&files[..], &["--tls-min-version=TLS1.3"]].concat());
-    assert!(accepts(proxy.address.port(), client(Version::Tls13, allowed)).await);
-    assert!(!accepts(proxy.address.port(), client(Version::Tls12, allowed)).await);
+    assert!(accepts(proxy.address.port(), client(TlsVersion::Tls13, allowed)).await);
+    assert!(!accepts(proxy.address.port(), client(TlsVersion::Tls12, allowed)).await);
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn proxy_generates_a_certificate_and_logs_port_checks_at_debug_level() {
     let proxy = grpc_proxy(&server, &["--auto-tls", &directory, "--self-signed-cert-validity=3", "--debug"]);
     let generated = site.path("proxy/fixtures/proxy/cert.pem");
     assert_eq!(validity_days(&generated), 3 * 365);
-    let client = Settings { trusted_ca_file: generated.display().to_string(), ..Settings::default() };
+    let client = TlsSettings { trusted_ca_file: generated.display().to_string(), ..TlsSettings::default() };
     assert!(accepts(proxy.address.port(), client).await);
     drop(TcpStream::connect(proxy.address).expect("it listens"));
     until("the closed connection is logged", async || proxy.log().contains("\"level\":\"debug\"")).await;

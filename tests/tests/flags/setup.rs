@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_net::tls::certificate::Certificate;
-use holdfast_net::tls::{Connector, Settings, Socket, files};
+use holdfast_net::tls::{Socket, TlsDialer, TlsSettings, files};
 use holdfast_tests::dns;
 use holdfast_tests::pki::{Authority, Pair};
 use holdfast_tests::process::{Program, Schemes, Server};
@@ -73,9 +73,9 @@ impl Site {
     }
 
     /// The settings of a client that trusts the authority, and presents `pair`.
-    pub fn client(&self, pair: Option<&Pair>) -> Settings {
+    pub fn client(&self, pair: Option<&Pair>) -> TlsSettings {
         let (cert_file, key_file) = pair.map(paths).unwrap_or_default();
-        Settings { trusted_ca_file: self.ca.clone(), cert_file, key_file, ..Settings::default() }
+        TlsSettings { trusted_ca_file: self.ca.clone(), cert_file, key_file, ..TlsSettings::default() }
     }
 }
 
@@ -85,9 +85,9 @@ pub fn paths(pair: &Pair) -> (String, String) {
 }
 
 /// Whether a TLS port responds to an HTTP request of a client with these settings.
-pub async fn accepts(port: u16, client: Settings) -> bool {
+pub async fn accepts(port: u16, client: TlsSettings) -> bool {
     let socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
-    let connector = Connector::new(client).expect("the files are valid");
+    let connector = TlsDialer::new(client).expect("the files are valid");
     let Ok(mut stream) = connector.connect("127.0.0.1", &[], Socket::Tcp(socket)).await else { return false };
     let request = b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let mut start = [0; 5];

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use holdfast_ctl::cli::spec::{Kind, Spec};
+use holdfast_ctl::cli::spec::{Spec, ValueKind};
 use holdfast_ctl::command::table;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{built, clear_settings, ctl_command, run_ctl};
@@ -16,7 +16,7 @@ use super::effects::{mentions, test_source};
 use super::setup::Site;
 
 /// The kinds of flags that need a row.
-const KINDS: [Kind; 4] = [Kind::Duration, Kind::Int, Kind::Texts, Kind::Uint];
+const KINDS: [ValueKind; 4] = [ValueKind::Duration, ValueKind::Int, ValueKind::Texts, ValueKind::Uint];
 
 /// Each flag with its command, and its evidence.
 fn rows() -> Vec<(&'static str, &'static str)> {
@@ -47,7 +47,7 @@ fn collect_from_help(words: &[&str], found: &mut BTreeSet<String>) {
     for line in flags.lines() {
         let mut parts = line.split_whitespace().skip_while(|part| !part.starts_with("--"));
         if let (Some(flag), Some(kind)) = (parts.next(), parts.next())
-            && KINDS.map(Kind::name).contains(&kind)
+            && KINDS.map(ValueKind::name).contains(&kind)
         {
             found.insert(format!("{} {flag}", words.join(" ")));
         }

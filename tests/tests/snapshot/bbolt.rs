@@ -2,7 +2,7 @@
 
 use std::io::BufWriter;
 
-use holdfast_net::bolt::Writer;
+use holdfast_net::bolt::BoltWriter;
 use holdfast_report::or_skip;
 use holdfast_tests::foreign::{self, WITHIN, build_go};
 
@@ -26,7 +26,7 @@ fn shapes() -> Vec<(u64, usize, usize)> {
 }
 
 fn write(path: &Path, (count, key_bytes, value_bytes): (u64, usize, usize)) -> std::io::Result<()> {
-    let mut writer = Writer::new(BufWriter::new(fs::File::create(path)?))?;
+    let mut writer = BoltWriter::new(BufWriter::new(fs::File::create(path)?))?;
     writer.bucket(b"empty")?;
     writer.bucket(b"key")?;
     for number in 0..count {

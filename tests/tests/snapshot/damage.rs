@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast_member::disk::rescue::{Cause, Report, RescueError, StoppedMember};
-use holdfast_net::backup::{ReadError, Snapshot};
+use holdfast_member::disk::rescue::{FileFault, RescueError, RescueReport, StoppedMember};
+use holdfast_net::backup::{Snapshot, SnapshotReadError};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -14,7 +14,7 @@ use super::files;
 use super::random_member::{Keys, LAYOUT, RandomMember};
 
 /// Rescues a member, and checks that the keys are those of its history as far as the report calls them certain.
-fn rescue(member: &RandomMember, case: &str) -> Result<Report, RescueError> {
+fn rescue(member: &RandomMember, case: &str) -> Result<RescueReport, RescueError> {
     let mut stopped = StoppedMember::find(&member.directory, None).expect("it is the directory of a member");
     stopped.layout = LAYOUT;
     let rescued = stopped.rescue()?;
@@ -24,7 +24,7 @@ fn rescue(member: &RandomMember, case: &str) -> Result<Report, RescueError> {
     let snapshot = Snapshot::read(image.as_slice()).expect("the snapshot is valid");
     assert_eq!(snapshot.backup().revision, report.revision, "{case}");
     let mut keys = Keys::new();
-    let visited = snapshot.for_each_record::<ReadError>(&mut |record| {
+    let visited = snapshot.for_each_record::<SnapshotReadError>(&mut |record| {
         if record.main <= certain {
             keys.insert(Bytes::copy_from_slice(&record.key), record.value);
         }
@@ -164,7 +164,7 @@ fn missing_last_segment_is_noticed_by_the_missing_spare_file() {
     log[1..].iter().for_each(|file| fs::remove_file(file).expect("the file exists"));
     let report = rescue(&member, "one segment").expect("the first segment is whole");
     let damage: Vec<_> = report.damage.iter().map(|damage| (&damage.path, damage.cause)).collect();
-    assert_eq!(damage, [(&scratch.path().join("wal/0000000000000002.wal"), Cause::ProbablyMissing)]);
+    assert_eq!(damage, [(&scratch.path().join("wal/0000000000000002.wal"), FileFault::ProbablyMissing)]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use holdfast_net::bolt::Writer;
+use holdfast_net::bolt::BoltWriter;
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn each_command_describes_a_file_that_is_not_a_snapshot() {
     let whole = fs::read(bench.path().join("s.db")).expect("saved above");
     // After two headers, the snapshot begins at an offset where bbolt looks for a meta.
     let tar = [&[0; 257][..], b"ustar", &[0; 1024 - 262], &whole].concat();
-    let mut foreign = Writer::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
+    let mut foreign = BoltWriter::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
     foreign.bucket(b"images").expect("writing to memory cannot fail");
     let foreign = foreign.finish().expect("writing to memory cannot fail").0.into_inner();
     let contents: [(&str, &[u8], &str); 13] = [

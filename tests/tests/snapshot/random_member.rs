@@ -17,7 +17,7 @@ use holdfast_core::request::{Member, PutRequest};
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::wal::{
-    Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, Identity, Layout, LayoutConfig, Resume,
+    Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, Identity, Layout, LayoutConfig, LogResume,
 };
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -66,7 +66,7 @@ impl RandomMember {
             rng: ChaCha8Rng::seed_from_u64(seed),
             state: State::new(),
             term: Term(1),
-            layout: Layout::new(IDENTITY, LAYOUT, Resume::default()),
+            layout: Layout::new(IDENTITY, LAYOUT, LogResume::default()),
             writer: FrameWriter::new(Lsn(0), 0),
             checkpoint_files: Checkpoints::default(),
         };

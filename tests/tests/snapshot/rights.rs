@@ -10,7 +10,7 @@ use holdfast_core::command::{Action, Command as LogCommand, CommandHeader, Reque
 use holdfast_core::request::{Permission, PermissionKind, PutRequest};
 use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::wal::{Entry, EntryKind};
-use holdfast_net::bolt::Writer;
+use holdfast_net::bolt::BoltWriter;
 use holdfast_net::proto::authpb;
 use holdfast_report::skip;
 use holdfast_tests::etcd::{VERSION, release};
@@ -81,7 +81,7 @@ fn database(is_enabled: bool, roles: Vec<(String, Vec<u8>)>, users: Vec<(String,
     let auth = vec![("authEnabled".to_owned(), vec![u8::from(is_enabled)])];
     let buckets = [("auth", auth), ("authRoles", roles), ("authUsers", users)];
     let empty = ["cluster", "key", "members", "members_removed", "meta"].map(|name| (name, Vec::new()));
-    let mut writer = Writer::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
+    let mut writer = BoltWriter::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
     for (name, mut pairs) in buckets.into_iter().chain(empty) {
         writer.bucket(name.as_bytes()).expect("writing to memory cannot fail");
         pairs.sort();

@@ -1,9 +1,9 @@
 //! A base on its way from the member into the chain.
 
 use super::context::Context;
-use super::{Download, Effect, Note, Reading, Task};
+use super::{BaseDownload, ClusterReading, Task, UploadEffect, UploadNote};
 use crate::cursor::Cursor;
-use crate::link::{Base, BaseFile, Contents, Head, Moment, Summary};
+use crate::link::{ArchivedMoment, Base, BaseFile, Head, LinkContents, LinkSummary};
 use crate::names::{BaseName, Name};
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct NewBase {
     after: Head,
     began_unix_ms: i64,
     /// What the samples have seen during the download.
-    seen: Vec<Moment>,
+    seen: Vec<ArchivedMoment>,
     /// `None`: the download is in progress.
     file: Option<BaseFile>,
     /// No deltas lead to this base, because it is the first one or follows a gap.
@@ -21,28 +21,28 @@ pub struct NewBase {
 }
 
 /// Follows the wall clock, so that a restarted uploader keeps the schedule. That clock may have been set back.
-pub fn is_due(context: &Context, summary: &Summary, unix_ms: i64) -> bool {
+pub fn is_due(context: &Context, summary: &LinkSummary, unix_ms: i64) -> bool {
     unix_ms.abs_diff(summary.scheduled_unix_ms) >= context.settings.base_interval_ms
 }
 
 impl NewBase {
     pub fn download(context: &mut Context, after: Head) -> NewBase {
-        context.push(Effect::Download);
+        context.push(UploadEffect::Download);
         NewBase { after, began_unix_ms: context.now.unix_ms, ..NewBase::default() }
     }
 
     /// Whether the snapshot has all changes that the chain had. Otherwise the later links would not continue it.
-    pub fn accepts(&self, download: &Download) -> bool {
+    pub fn accepts(&self, download: &BaseDownload) -> bool {
         download.revision >= self.after.summary.cursor.revision
     }
 
-    pub fn on_reading(&mut self, context: &Context, reading: &Reading) {
+    pub fn on_reading(&mut self, context: &Context, reading: &ClusterReading) {
         if self.file.is_none() {
-            self.seen.push(Moment { unix_ms: context.now.unix_ms, revision: reading.revision });
+            self.seen.push(ArchivedMoment { unix_ms: context.now.unix_ms, revision: reading.revision });
         }
     }
 
-    pub fn on_downloaded(&mut self, context: &Context, Download { revision, hash, bytes }: Download) {
+    pub fn on_downloaded(&mut self, context: &Context, BaseDownload { revision, hash, bytes }: BaseDownload) {
         let [a, b, c, d, ..] = hash;
         let mut name =
             BaseName { revision, unix_s: self.began_unix_ms / 1000, hash: u32::from_be_bytes([a, b, c, d]) };
@@ -74,7 +74,7 @@ impl NewBase {
     }
 
     /// The link after `head` that names this base, and what to report when it is stored.
-    pub fn link(&self, context: &Context, head: &Head) -> (Contents, Vec<Note>) {
+    pub fn link(&self, context: &Context, head: &Head) -> (LinkContents, Vec<UploadNote>) {
         let mut link = head.successor();
         let summary = &mut link.summary;
         let base = Base {
@@ -98,9 +98,9 @@ impl NewBase {
             summary.cursor = Cursor::after(base.file.name.revision);
             summary.unix_ms = base.file.unix_ms;
         }
-        let gap = base.gap_after.map(|after| Note::Gap { after, before: base.moment() });
+        let gap = base.gap_after.map(|after| UploadNote::Gap { after, before: base.moment() });
         link.base = Some(base);
-        (link, gap.into_iter().chain([Note::BaseSaved(self.name())]).collect())
+        (link, gap.into_iter().chain([UploadNote::BaseSaved(self.name())]).collect())
     }
 
     fn file(&self) -> &BaseFile {

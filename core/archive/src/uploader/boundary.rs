@@ -5,13 +5,13 @@ use holdfast_core::base::KeyValue;
 
 use crate::catalog::{Catalog, Generation};
 use crate::check::{Continuity, Finding};
-use crate::link::{Base, ClockStep, Head, Moment};
+use crate::link::{ArchivedMoment, Base, ClockStep, Head};
 use crate::names::{LinkName, Name};
-use crate::objects::{Damage, Fault};
+use crate::objects::{DamagedObject, ObjectFault};
 use crate::tables::Tables;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
+pub struct UploadSettings {
     /// `--every`.
     pub base_interval_ms: u64,
     /// `--changes-every`.
@@ -32,7 +32,7 @@ pub struct Now {
 }
 
 #[derive(Debug)]
-pub enum Effect {
+pub enum UploadEffect {
     /// Opens a connection to the next member. All requests to the cluster use it, and it is never replaced. So their
     /// results come from one history. Result: `Connected`.
     Connect,
@@ -54,7 +54,7 @@ pub enum Effect {
     /// Closes the connection, removes the file, and discards the results of all earlier effects. A store may still
     /// complete their requests.
     Reset,
-    Note(Note),
+    Note(UploadNote),
 }
 
 /// Work with the store. Each task may be repeated. If it fails or times out, the result is `StoreFailed`.
@@ -77,7 +77,7 @@ pub enum Task {
 }
 
 #[derive(Debug)]
-pub enum Input {
+pub enum UploadInput {
     /// Time has passed. The uploader needs this about ten times a second.
     Tick,
     /// The uploader saves what has happened so far, and then `Uploader::has_stopped`.
@@ -85,19 +85,19 @@ pub enum Input {
     Connected,
     /// The connection, a sample or the watch has failed.
     Disconnected,
-    Sampled(Reading),
+    Sampled(ClusterReading),
     /// `is_fragment`: the last revision may have more events.
     Events {
         kvs: Vec<KeyValue>,
         is_fragment: bool,
     },
     Compacted,
-    Downloaded(Download),
+    Downloaded(BaseDownload),
     DownloadFailed,
     Listed(Catalog),
     Created,
     Exists,
-    Read(Result<Box<Head>, Fault>),
+    Read(Result<Box<Head>, ObjectFault>),
     Compared(Continuity),
     Uploaded,
     Checked(Option<Finding>),
@@ -106,14 +106,14 @@ pub enum Input {
 }
 
 #[derive(Debug)]
-pub struct Reading {
+pub struct ClusterReading {
     pub cluster_id: u64,
     pub revision: i64,
     pub tables: Option<Tables>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Download {
+pub struct BaseDownload {
     /// The revision in the file. That of a header may be another one.
     pub revision: i64,
     pub hash: [u8; 32],
@@ -122,12 +122,12 @@ pub struct Download {
 
 /// What an operator should learn.
 #[derive(Clone, Debug)]
-pub enum Note {
+pub enum UploadNote {
     /// The archive ends with this link.
     Head(Box<Head>),
     Continued {
         generation: u32,
-        after: Moment,
+        after: ArchivedMoment,
     },
     NewGeneration {
         generation: u32,
@@ -135,14 +135,14 @@ pub enum Note {
     },
     BaseSaved(Name),
     Gap {
-        after: Moment,
-        before: Moment,
+        after: ArchivedMoment,
+        before: ArchivedMoment,
     },
     /// The watch was overtaken by a compaction, has skipped a revision, or is silent although there are writes.
     WatchLost,
     ClockStep(ClockStep),
     /// The object will be read again before it counts as damaged.
-    Suspected(Damage),
+    Suspected(DamagedObject),
     CheckPassed,
     CheckFailed(Finding),
     /// Another uploader writes the generation.

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use holdfast_core::base::KeyValue;
 
-use super::Effect;
+use super::UploadEffect;
 use super::context::Context;
 use crate::cursor::{Cursor, Unexpected};
-use crate::link::Change;
+use crate::link::ArchivedChange;
 
 /// What a change needs besides its key and value: its place in a vector that doubles, and two allocations.
-const CHANGE_BYTES: usize = 2 * size_of::<Change>() + 64;
+const CHANGE_BYTES: usize = 2 * size_of::<ArchivedChange>() + 64;
 
 /// How long a watch may deliver nothing although the cluster has later revisions.
 const SILENCE_MS_MAX: u64 = 60_000;
@@ -22,8 +22,8 @@ pub struct Buffer {
     /// The position of the watch while it delivers changes that the archive already has.
     repeating: Option<Cursor>,
     /// Deltas that have reached their size, each with its end.
-    full: VecDeque<(Vec<Change>, Cursor)>,
-    rest: Vec<Change>,
+    full: VecDeque<(Vec<ArchivedChange>, Cursor)>,
+    rest: Vec<ArchivedChange>,
     rest_bytes: usize,
     /// Since when events have been expected in vain.
     silent_since_ms: Option<u64>,
@@ -34,7 +34,7 @@ impl Buffer {
     pub fn watch(context: &mut Context, cursor: Cursor, rewound: Option<Cursor>) -> Buffer {
         let start = rewound.as_ref().unwrap_or(&cursor);
         assert!(!start.is_open, "a watch begins with a whole revision");
-        context.push(Effect::Watch { start_revision: start.revision + 1 });
+        context.push(UploadEffect::Watch { start_revision: start.revision + 1 });
         Buffer { cursor, repeating: rewound, ..Buffer::default() }
     }
 
@@ -75,16 +75,16 @@ impl Buffer {
         }
         let sub = self.cursor.advance(&kv)?;
         self.rest_bytes += CHANGE_BYTES + kv.key.len() + kv.value.len();
-        self.rest.push(Change::new(kv, sub));
+        self.rest.push(ArchivedChange::new(kv, sub));
         Ok(())
     }
 
     /// The oldest changes that fit into a delta, and their end.
-    pub fn take_delta(&mut self) -> (Vec<Change>, Cursor) {
+    pub fn take_delta(&mut self) -> (Vec<ArchivedChange>, Cursor) {
         self.full.pop_front().unwrap_or_else(|| self.take_rest())
     }
 
-    fn take_rest(&mut self) -> (Vec<Change>, Cursor) {
+    fn take_rest(&mut self) -> (Vec<ArchivedChange>, Cursor) {
         self.rest_bytes = 0;
         (std::mem::take(&mut self.rest), self.cursor.clone())
     }

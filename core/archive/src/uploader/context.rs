@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Effect, Input, Note, Now, Settings, Task};
+use super::{Now, Task, UploadEffect, UploadInput, UploadNote, UploadSettings};
 use crate::catalog::Catalog;
 use crate::link::{ClockStep, Head};
-use crate::objects::Damage;
+use crate::objects::DamagedObject;
 
 /// The first pause after a failure.
 const PAUSE_MS_MIN: u64 = 500;
@@ -13,7 +13,7 @@ const PAUSE_MS_MIN: u64 = 500;
 const PAUSE_MS_MAX: u64 = 600_000;
 
 pub struct Context {
-    pub settings: Settings,
+    pub settings: UploadSettings,
     pub now: Now,
     /// When the uploader received the request to stop.
     pub stop_unix_ms: Option<i64>,
@@ -24,8 +24,8 @@ pub struct Context {
     /// How often the store has refused a link or a base since the last connection began.
     pub refused_write_count: u64,
     /// Damage that was seen only once.
-    suspicions: BTreeSet<Damage>,
-    effects: Vec<Effect>,
+    suspicions: BTreeSet<DamagedObject>,
+    effects: Vec<UploadEffect>,
     /// Failed tasks, with the times at which they are repeated.
     retries: Vec<(u64, Task)>,
     small_tasks: Backoff,
@@ -42,7 +42,7 @@ struct Backoff {
 }
 
 impl Context {
-    pub fn new(settings: Settings) -> Context {
+    pub fn new(settings: UploadSettings) -> Context {
         let backoff = |interval_ms: u64| Backoff {
             pause_ms_max: interval_ms.clamp(PAUSE_MS_MIN, PAUSE_MS_MAX),
             ..Backoff::default()
@@ -64,22 +64,22 @@ impl Context {
     }
 
     /// Repeats failed tasks, so that the phases see only their successes. Returns the input for the phase.
-    pub fn begin_step(&mut self, now: Now, input: Input) -> Input {
+    pub fn begin_step(&mut self, now: Now, input: UploadInput) -> UploadInput {
         self.advance_to(now);
         let due = self.retries.extract_if(.., |(at_ms, _)| *at_ms <= now.steady_ms);
-        self.effects.extend(due.map(|(_, task)| Effect::Store(task)));
-        if let Input::Listed(catalog) = &input {
+        self.effects.extend(due.map(|(_, task)| UploadEffect::Store(task)));
+        if let UploadInput::Listed(catalog) = &input {
             self.repeat_lost_steps(catalog);
         }
         match input {
-            Input::StoreFailed(task) => {
+            UploadInput::StoreFailed(task) => {
                 self.refused_write_count += u64::from(matches!(task, Task::Create(..) | Task::Upload(_)));
                 self.retry(task);
             }
-            Input::Stop => self.stop_unix_ms = Some(now.unix_ms),
+            UploadInput::Stop => self.stop_unix_ms = Some(now.unix_ms),
             other => return other,
         }
-        Input::Tick
+        UploadInput::Tick
     }
 
     fn advance_to(&mut self, now: Now) {
@@ -96,7 +96,7 @@ impl Context {
     pub fn on_clock_step(&mut self, step: ClockStep) {
         if !step.is_among(&self.clock_steps) {
             step.add_to(&mut self.clock_steps);
-            self.note(Note::ClockStep(step));
+            self.note(UploadNote::ClockStep(step));
         }
     }
 
@@ -114,11 +114,11 @@ impl Context {
 
     /// Whether this damage was seen before. If not, it may be a passing error of the store, and so `task` is to look
     /// again after a pause.
-    pub fn confirms(&mut self, damage: Damage, task: Task, pause_ms: u64) -> bool {
+    pub fn confirms(&mut self, damage: DamagedObject, task: Task, pause_ms: u64) -> bool {
         let is_new = self.suspicions.insert(damage);
         if is_new {
             self.retries.push((self.now.steady_ms + pause_ms, task));
-            self.note(Note::Suspected(damage));
+            self.note(UploadNote::Suspected(damage));
         }
         !is_new
     }
@@ -127,20 +127,20 @@ impl Context {
         self.suspicions.clear();
     }
 
-    pub fn take_effects(&mut self) -> Vec<Effect> {
+    pub fn take_effects(&mut self) -> Vec<UploadEffect> {
         std::mem::take(&mut self.effects)
     }
 
-    pub fn push(&mut self, effect: Effect) {
+    pub fn push(&mut self, effect: UploadEffect) {
         self.effects.push(effect);
     }
 
     pub fn start(&mut self, task: Task) {
-        self.push(Effect::Store(task));
+        self.push(UploadEffect::Store(task));
     }
 
-    pub fn note(&mut self, note: Note) {
-        self.push(Effect::Note(note));
+    pub fn note(&mut self, note: UploadNote) {
+        self.push(UploadEffect::Note(note));
     }
 
     pub fn retry(&mut self, task: Task) {
@@ -156,7 +156,7 @@ impl Context {
         self.retries.clear();
         self.refused_write_count = 0;
         self.forget_suspicions();
-        self.push(Effect::Reset);
+        self.push(UploadEffect::Reset);
     }
 
     /// Follows each failure that leads to a new snapshot, so that a lasting one does not keep a member busy.

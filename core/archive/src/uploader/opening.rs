@@ -10,11 +10,11 @@ use super::bases::NewBase;
 use super::buffer::Buffer;
 use super::context::Context;
 use super::sampler::Sampler;
-use super::writer::Writer;
-use super::{Effect, Input, Note, Phase, Reading, Task};
+use super::writer::LinkWriter;
+use super::{ClusterReading, Phase, Task, UploadEffect, UploadInput, UploadNote};
 use crate::catalog::Generation;
 use crate::check::Continuity;
-use crate::link::{Head, Summary, Verdict};
+use crate::link::{CheckResult, Head, LinkSummary};
 use crate::names::{LinkName, Name};
 use crate::retention;
 
@@ -22,13 +22,13 @@ use crate::retention;
 const SECOND_LOOK_MS: u64 = 3000;
 
 #[derive(Default)]
-pub struct Opening {
+pub struct ArchiveOpening {
     stage: Stage,
     newest: Generation,
     /// The link after which the uploader will write. In a new generation, it has the number 0.
     head: Head,
     /// What to report when the first link is stored.
-    notes: Vec<Note>,
+    notes: Vec<UploadNote>,
     sampler: Sampler,
 }
 
@@ -45,13 +45,13 @@ enum Stage {
     Snapshot(Box<NewBase>),
 }
 
-impl Opening {
+impl ArchiveOpening {
     pub fn begin(context: &mut Context) -> Phase {
-        context.push(Effect::Connect);
+        context.push(UploadEffect::Connect);
         Phase::Opening(Box::default())
     }
 
-    pub fn step(&mut self, context: &mut Context, input: Input) -> Option<Phase> {
+    pub fn step(&mut self, context: &mut Context, input: UploadInput) -> Option<Phase> {
         if let Some(next) = self.on_input(context, input) {
             return Some(next);
         }
@@ -71,23 +71,23 @@ impl Opening {
         None
     }
 
-    fn on_input(&mut self, context: &mut Context, input: Input) -> Option<Phase> {
+    fn on_input(&mut self, context: &mut Context, input: UploadInput) -> Option<Phase> {
         match (input, &mut self.stage) {
-            (Input::Tick, _) => {}
-            (Input::Connected, _) => context.start(Task::ReadCatalog),
-            (Input::Disconnected | Input::Compared(Continuity::Overtaken), _) => {
+            (UploadInput::Tick, _) => {}
+            (UploadInput::Connected, _) => context.start(Task::ReadCatalog),
+            (UploadInput::Disconnected | UploadInput::Compared(Continuity::Overtaken), _) => {
                 return Some(Phase::pause(context));
             }
-            (Input::Listed(mut catalog), _) => {
+            (UploadInput::Listed(mut catalog), _) => {
                 self.on_listed(context, catalog.generations.pop().unwrap_or_default())
             }
-            (Input::Sampled(reading), Stage::FirstSample) => self.on_first_reading(context, reading),
-            (Input::Sampled(reading), Stage::Snapshot(base)) => {
+            (UploadInput::Sampled(reading), Stage::FirstSample) => self.on_first_reading(context, reading),
+            (UploadInput::Sampled(reading), Stage::Snapshot(base)) => {
                 base.on_reading(context, &reading);
                 self.sampler.on_reading(context, reading);
             }
-            (Input::Sampled(reading), _) => self.sampler.on_reading(context, reading),
-            (Input::Events { kvs, is_fragment }, Stage::Repeating(buffer)) => {
+            (UploadInput::Sampled(reading), _) => self.sampler.on_reading(context, reading),
+            (UploadInput::Events { kvs, is_fragment }, Stage::Repeating(buffer)) => {
                 if buffer.on_events(context, kvs, is_fragment).is_err() {
                     self.end_repetition(context);
                 } else if !buffer.is_repeating() {
@@ -95,8 +95,8 @@ impl Opening {
                     return Some(self.resume(buffer));
                 }
             }
-            (Input::Compacted, _) => self.end_repetition(context),
-            (Input::Downloaded(download), Stage::Snapshot(base)) if base.accepts(&download) => {
+            (UploadInput::Compacted, _) => self.end_repetition(context),
+            (UploadInput::Downloaded(download), Stage::Snapshot(base)) if base.accepts(&download) => {
                 base.on_downloaded(context, download);
                 if self.head.name.number == 0 {
                     let base = take(&mut **base);
@@ -104,11 +104,11 @@ impl Opening {
                 }
                 context.start(Task::Compare(self.newest.clone().into()));
             }
-            (Input::Downloaded(_) | Input::DownloadFailed, _) => {
+            (UploadInput::Downloaded(_) | UploadInput::DownloadFailed, _) => {
                 context.delay_downloads();
                 return Some(Phase::pause(context));
             }
-            (Input::Compared(continuity), Stage::Snapshot(base)) => {
+            (UploadInput::Compared(continuity), Stage::Snapshot(base)) => {
                 if let Continuity::Damaged(damage) = continuity
                     && !context.confirms(damage, Task::Compare(self.newest.clone().into()), SECOND_LOOK_MS)
                 {
@@ -126,7 +126,7 @@ impl Opening {
         newest.shrink(context.settings.keep);
         let head = newest.head.clone().unwrap_or_default();
         if let Some(&damage) = newest.damage.first()
-            && head.summary.verdict() == Verdict::Passed
+            && head.summary.verdict() == CheckResult::Passed
             && !context.confirms(damage, Task::ReadCatalog, SECOND_LOOK_MS)
         {
             return;
@@ -142,7 +142,7 @@ impl Opening {
         self.stage = Stage::FirstSample;
     }
 
-    fn on_first_reading(&mut self, context: &mut Context, reading: Reading) {
+    fn on_first_reading(&mut self, context: &mut Context, reading: ClusterReading) {
         if let Some(reason) = self.objection(&reading) {
             self.begin_generation(reading.cluster_id, reason);
         }
@@ -155,7 +155,7 @@ impl Opening {
     }
 
     /// Why the newest generation certainly cannot be continued.
-    fn objection(&self, reading: &Reading) -> Option<&'static str> {
+    fn objection(&self, reading: &ClusterReading) -> Option<&'static str> {
         if self.newest.number == 0 {
             Some("the archive is empty")
         } else if self.newest.has_failed() {
@@ -171,7 +171,7 @@ impl Opening {
 
     /// Other events do not prove another history, because a compaction may have removed some of its own revision.
     fn end_repetition(&mut self, context: &mut Context) {
-        context.push(Effect::CancelWatch);
+        context.push(UploadEffect::CancelWatch);
         self.stage = Stage::NeedsSnapshot;
     }
 
@@ -179,7 +179,7 @@ impl Opening {
         let summary = &self.head.summary;
         // The changes of an open revision were not compared, so they cannot be continued.
         if continuity == Continuity::Seamless && !summary.cursor.is_open {
-            context.push(Effect::DiscardSnapshot);
+            context.push(UploadEffect::DiscardSnapshot);
             let buffer = Buffer::watch(context, summary.cursor.clone(), None);
             return self.resume(buffer);
         }
@@ -194,13 +194,14 @@ impl Opening {
 
     fn begin_generation(&mut self, cluster_id: u64, reason: &'static str) {
         let generation = self.newest.number.saturating_add(1);
-        let summary = Summary { cluster_id, first_base: 1, ..Summary::default() };
+        let summary = LinkSummary { cluster_id, first_base: 1, ..LinkSummary::default() };
         self.head = Head { name: LinkName { generation, number: 0 }, hash: Vec::new(), summary };
-        self.notes.push(Note::NewGeneration { generation, reason });
+        self.notes.push(UploadNote::NewGeneration { generation, reason });
     }
 
     fn resume(&mut self, buffer: Buffer) -> Phase {
-        self.notes.push(Note::Continued { generation: self.newest.number, after: self.head.summary.end() });
+        self.notes
+            .push(UploadNote::Continued { generation: self.newest.number, after: self.head.summary.end() });
         Phase::Writing(self.writer(buffer).into())
     }
 
@@ -210,13 +211,13 @@ impl Opening {
         Phase::Writing(self.writer(buffer).with_base(base).into())
     }
 
-    fn writer(&mut self, buffer: Buffer) -> Writer {
-        let Opening { newest, head, notes, sampler, .. } = take(self);
+    fn writer(&mut self, buffer: Buffer) -> LinkWriter {
+        let ArchiveOpening { newest, head, notes, sampler, .. } = take(self);
         let mut outdated = retention::outdated(&newest);
         outdated.retain(
             |name| matches!(name, Name::Base { generation, .. } if *generation == head.name.generation),
         );
 
-        Writer::new(head, buffer, sampler, notes).with_outdated_bases(outdated)
+        LinkWriter::new(head, buffer, sampler, notes).with_outdated_bases(outdated)
     }
 }

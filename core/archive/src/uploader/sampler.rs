@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use prost::Message as _;
 
 use super::context::Context;
-use super::{Effect, Reading};
-use crate::link::{Moment, Sample};
+use super::{ClusterReading, UploadEffect};
+use crate::link::{ArchivedMoment, RevisionSample};
 use crate::tables::Tables;
 
 const INTERVAL_MS: u64 = 1000;
@@ -19,7 +19,7 @@ const WAITING_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Default)]
 pub struct Sampler {
-    waiting: VecDeque<Sample>,
+    waiting: VecDeque<RevisionSample>,
     waiting_bytes: usize,
     /// The tables to which the changes of the next sample refer.
     tables: Option<Tables>,
@@ -46,18 +46,18 @@ impl Sampler {
         let interval_ms = INTERVAL_MS.min(context.settings.delta_interval_ms);
         self.read_at_ms = (now_ms + 1).next_multiple_of(interval_ms);
         self.began_ms = Some(now_ms);
-        context.push(Effect::Sample { with_tables });
+        context.push(UploadEffect::Sample { with_tables });
     }
 
     /// The sample gets the time of the response, so that it contains no later write. A slow one is dropped,
     /// because it would claim that nothing was written while it was on its way.
-    pub fn on_reading(&mut self, context: &Context, reading: Reading) {
+    pub fn on_reading(&mut self, context: &Context, reading: ClusterReading) {
         let took_ms = context.now.steady_ms - self.began_ms.take().expect("a read was in progress");
-        if took_ms > Moment::PRECISION_MS.unsigned_abs() {
+        if took_ms > ArchivedMoment::PRECISION_MS.unsigned_abs() {
             return;
         }
-        let sample = Sample {
-            moment: Moment { unix_ms: context.now.unix_ms, revision: reading.revision },
+        let sample = RevisionSample {
+            moment: ArchivedMoment { unix_ms: context.now.unix_ms, revision: reading.revision },
             tables: reading.tables.as_ref().map(|tables| tables.changes_since(self.tables.as_ref())),
         };
         self.tables = reading.tables.or(self.tables.take());
@@ -75,15 +75,15 @@ impl Sampler {
         self.waiting.back().is_some_and(|sample| sample.moment.revision > revision)
     }
 
-    pub fn take_until(&mut self, revision: i64) -> Vec<Sample> {
+    pub fn take_until(&mut self, revision: i64) -> Vec<RevisionSample> {
         let count = self.waiting.iter().take_while(|sample| sample.moment.revision <= revision).count();
-        let samples: Vec<Sample> = self.waiting.drain(..count).collect();
+        let samples: Vec<RevisionSample> = self.waiting.drain(..count).collect();
         self.waiting_bytes -= samples.iter().map(bytes_of).sum::<usize>();
         samples
     }
 }
 
-fn bytes_of(sample: &Sample) -> usize {
+fn bytes_of(sample: &RevisionSample) -> usize {
     // A map needs about twice the memory of its encoding.
-    size_of::<Sample>() + 2 * sample.encoded_len()
+    size_of::<RevisionSample>() + 2 * sample.encoded_len()
 }

@@ -1,12 +1,12 @@
 //! Checks each new base, and then removes what is outdated. Deltas continue meanwhile.
 
 use super::context::Context;
-use super::{Note, Task};
+use super::{Task, UploadNote};
 use crate::catalog::Generation;
 use crate::check::Finding;
-use crate::link::{Contents, Head};
+use crate::link::{Head, LinkContents};
 use crate::names::{LinkName, Name};
-use crate::objects::{Damage, Fault};
+use crate::objects::{DamagedObject, ObjectFault};
 use crate::retention;
 
 /// The limits of the pause before damage is confirmed. Within them, it is the interval of the bases.
@@ -54,7 +54,7 @@ impl Upkeep {
 
     pub fn on_listed(&mut self, context: &mut Context, head: &Head, generation: Generation) {
         let Stage::Listing(known) = self.stage else { unreachable!("the catalog was requested") };
-        let lost = Damage { name: Name::Link(known), fault: Fault::Missing };
+        let lost = DamagedObject { name: Name::Link(known), fault: ObjectFault::Missing };
         let lost = (generation.last_link() < known.number).then_some(lost);
         if let Some(damage) = generation.damage.first().copied().or(lost) {
             return self.on_damage(context, known, damage);
@@ -84,7 +84,7 @@ impl Upkeep {
         self.stage = Stage::Checked(finding.map_or(Ok(pass), Err));
     }
 
-    fn on_damage(&mut self, context: &mut Context, known: LinkName, damage: Damage) {
+    fn on_damage(&mut self, context: &mut Context, known: LinkName, damage: DamagedObject) {
         let pause_ms = context.settings.base_interval_ms.clamp(SECOND_LOOK_MS_MIN, SECOND_LOOK_MS_MAX);
         self.stage = if context.confirms(damage, Task::ReadCatalog, pause_ms) {
             Stage::Checked(Err(Finding::Damaged(damage)))
@@ -99,7 +99,7 @@ impl Upkeep {
 
     /// The link after `head` with the result of a check, and what to report when it is stored. Only then is it certain
     /// that no other uploader has removed the objects which the check has missed.
-    pub fn take_link(&mut self, context: &Context, head: &Head) -> Option<(Contents, Note)> {
+    pub fn take_link(&mut self, context: &Context, head: &Head) -> Option<(LinkContents, UploadNote)> {
         let Stage::Checked(result) = self.stage else { return None };
         self.stage = Stage::Idle;
         let mut link = head.successor();
@@ -116,6 +116,6 @@ impl Upkeep {
             }
             Err(finding) => summary.set_verdict(finding.verdict()),
         }
-        Some((link, result.map_or_else(Note::CheckFailed, |_| Note::CheckPassed)))
+        Some((link, result.map_or_else(UploadNote::CheckFailed, |_| UploadNote::CheckPassed)))
     }
 }

@@ -7,10 +7,10 @@ use super::buffer::Buffer;
 use super::context::Context;
 use super::sampler::Sampler;
 use super::upkeep::Upkeep;
-use super::{Effect, Input, Note, Phase, Task};
-use crate::link::{ClockStep, Contents, Head, Verdict};
+use super::{Phase, Task, UploadEffect, UploadInput, UploadNote};
+use crate::link::{CheckResult, ClockStep, Head, LinkContents};
 use crate::names::Name;
-use crate::objects::Fault;
+use crate::objects::ObjectFault;
 
 /// A link that takes this much longer than its interval may have got a name that retention had freed in the meantime.
 const LATE_MS: u64 = 10_000;
@@ -18,7 +18,7 @@ const LATE_MS: u64 = 10_000;
 /// After so many refusals of its first writes, the store counts as full.
 const FULL_REFUSAL_COUNT: u64 = 2;
 
-pub struct Writer {
+pub struct LinkWriter {
     /// The last link that is known to be stored.
     head: Head,
     /// When that became known. `None`: another process has stored it.
@@ -26,7 +26,7 @@ pub struct Writer {
     /// The next link, until the store has it or has another.
     creating: Option<(Head, Bytes)>,
     /// What to report when the next link is stored.
-    notes: Vec<Note>,
+    notes: Vec<UploadNote>,
     buffer: Buffer,
     sampler: Sampler,
     delta_at_ms: u64,
@@ -38,9 +38,9 @@ pub struct Writer {
     is_closing: bool,
 }
 
-impl Writer {
-    pub fn new(head: Head, buffer: Buffer, sampler: Sampler, notes: Vec<Note>) -> Writer {
-        Writer {
+impl LinkWriter {
+    pub fn new(head: Head, buffer: Buffer, sampler: Sampler, notes: Vec<UploadNote>) -> LinkWriter {
+        LinkWriter {
             head,
             stored_ms: None,
             creating: None,
@@ -55,12 +55,12 @@ impl Writer {
         }
     }
 
-    pub fn with_base(self, base: NewBase) -> Writer {
-        Writer { base: Some(base), ..self }
+    pub fn with_base(self, base: NewBase) -> LinkWriter {
+        LinkWriter { base: Some(base), ..self }
     }
 
-    pub fn with_outdated_bases(self, outdated_bases: Vec<Name>) -> Writer {
-        Writer { outdated_bases, ..self }
+    pub fn with_outdated_bases(self, outdated_bases: Vec<Name>) -> LinkWriter {
+        LinkWriter { outdated_bases, ..self }
     }
 
     pub fn is_full(&self, context: &Context) -> bool {
@@ -71,7 +71,7 @@ impl Writer {
         self.head.summary.unix_ms
     }
 
-    pub fn step(&mut self, context: &mut Context, input: Input) -> Option<Phase> {
+    pub fn step(&mut self, context: &mut Context, input: UploadInput) -> Option<Phase> {
         if let Some(next) = self.on_input(context, input) {
             return Some(next);
         }
@@ -100,46 +100,46 @@ impl Writer {
         None
     }
 
-    fn on_input(&mut self, context: &mut Context, input: Input) -> Option<Phase> {
+    fn on_input(&mut self, context: &mut Context, input: UploadInput) -> Option<Phase> {
         match (input, &mut self.base) {
-            (Input::Tick, _) => {}
-            (Input::Disconnected, _) => self.close(context),
-            (Input::Sampled(reading), Some(base)) => {
+            (UploadInput::Tick, _) => {}
+            (UploadInput::Disconnected, _) => self.close(context),
+            (UploadInput::Sampled(reading), Some(base)) => {
                 base.on_reading(context, &reading);
                 self.sampler.on_reading(context, reading);
             }
-            (Input::Sampled(reading), _) => self.sampler.on_reading(context, reading),
-            (Input::Events { kvs, is_fragment }, _) => {
+            (UploadInput::Sampled(reading), _) => self.sampler.on_reading(context, reading),
+            (UploadInput::Events { kvs, is_fragment }, _) => {
                 if self.buffer.on_events(context, kvs, is_fragment).is_err() {
                     self.on_watch_lost(context);
                 }
             }
-            (Input::Compacted, _) => self.on_watch_lost(context),
-            (Input::Downloaded(download), Some(base)) if base.accepts(&download) => {
+            (UploadInput::Compacted, _) => self.on_watch_lost(context),
+            (UploadInput::Downloaded(download), Some(base)) if base.accepts(&download) => {
                 base.on_downloaded(context, download);
                 base.upload(context);
             }
-            (Input::Downloaded(_) | Input::DownloadFailed, _) => {
+            (UploadInput::Downloaded(_) | UploadInput::DownloadFailed, _) => {
                 // The next member may be able to send one.
                 context.delay_downloads();
                 self.close(context);
             }
-            (Input::Uploaded, Some(base)) => {
+            (UploadInput::Uploaded, Some(base)) => {
                 base.is_uploaded = true;
-                context.push(Effect::DiscardSnapshot);
+                context.push(UploadEffect::DiscardSnapshot);
             }
-            (Input::Created, _) => return self.on_stored(context),
-            (Input::Exists, _) => context.start(Task::Read(self.head.name.next())),
-            (Input::Read(found), _) => return self.on_existing_link(context, found),
-            (Input::Listed(catalog), _) => {
+            (UploadInput::Created, _) => return self.on_stored(context),
+            (UploadInput::Exists, _) => context.start(Task::Read(self.head.name.next())),
+            (UploadInput::Read(found), _) => return self.on_existing_link(context, found),
+            (UploadInput::Listed(catalog), _) => {
                 let generation = catalog.generation(self.head.name.generation).cloned().unwrap_or_default();
                 if generation.last_link() > self.head.name.next().number {
                     return Some(Phase::pause(context));
                 }
                 self.upkeep.on_listed(context, &self.head, generation);
             }
-            (Input::Checked(finding), _) => self.upkeep.on_checked(context, &self.head, finding),
-            (Input::Removed, _) => self.upkeep.on_removed(),
+            (UploadInput::Checked(finding), _) => self.upkeep.on_checked(context, &self.head, finding),
+            (UploadInput::Removed, _) => self.upkeep.on_removed(),
             (input, _) => unreachable!("no effect of a writer has the result {input:?}"),
         }
         None
@@ -162,7 +162,7 @@ impl Writer {
         self.sampler.read_if_due(context);
     }
 
-    fn take_link(&mut self, context: &Context) -> Option<Contents> {
+    fn take_link(&mut self, context: &Context) -> Option<LinkContents> {
         if let Some(base) = self.base.take_if(|base| base.may_follow(&self.head)) {
             let (link, notes) = base.link(context, &self.head);
             self.notes.extend(notes);
@@ -178,7 +178,7 @@ impl Writer {
         if is_due || is_awaited || is_last { self.take_delta(context) } else { None }
     }
 
-    fn take_delta(&mut self, context: &Context) -> Option<Contents> {
+    fn take_delta(&mut self, context: &Context) -> Option<LinkContents> {
         let is_all = self.buffer.full_count() == 0;
         let (changes, cursor) = self.buffer.take_delta();
         let samples = self.sampler.take_until(cursor.complete_revision());
@@ -188,7 +188,7 @@ impl Writer {
         if is_all {
             self.delta_at_ms = context.now.steady_ms + context.settings.delta_interval_ms;
         }
-        let mut link = Contents { changes, samples, ..self.head.successor() };
+        let mut link = LinkContents { changes, samples, ..self.head.successor() };
         link.summary.cursor = cursor;
         if let Some(sample) = link.samples.last() {
             link.summary.unix_ms = sample.moment.unix_ms;
@@ -197,7 +197,11 @@ impl Writer {
     }
 
     /// The name of the next link is taken: by another uploader, or by an attempt of this one that seemed to fail.
-    fn on_existing_link(&mut self, context: &mut Context, found: Result<Box<Head>, Fault>) -> Option<Phase> {
+    fn on_existing_link(
+        &mut self,
+        context: &mut Context,
+        found: Result<Box<Head>, ObjectFault>,
+    ) -> Option<Phase> {
         let (own, bytes) = self.creating.as_ref().expect("only a creation leads to a read");
         match found {
             Ok(found) if found.hash == own.hash => self.on_stored(context),
@@ -205,7 +209,7 @@ impl Writer {
                 Some(Phase::standby(context, found))
             }
             // S3 also refuses a creation while another one is in progress.
-            Err(Fault::Missing) => {
+            Err(ObjectFault::Missing) => {
                 context.retry(Task::Create(own.name, bytes.clone()));
                 None
             }
@@ -224,9 +228,9 @@ impl Writer {
         context.on_link_stored(&head);
 
         self.head = head;
-        context.note(Note::Head(self.head.clone().into()));
+        context.note(UploadNote::Head(self.head.clone().into()));
         self.notes.drain(..).for_each(|note| context.note(note));
-        if self.head.summary.verdict() == Verdict::Passed {
+        if self.head.summary.verdict() == CheckResult::Passed {
             return None;
         }
         context.delay_downloads();
@@ -234,13 +238,13 @@ impl Writer {
     }
 
     fn on_watch_lost(&mut self, context: &mut Context) {
-        context.note(Note::WatchLost);
+        context.note(UploadNote::WatchLost);
         context.delay_downloads();
         self.close(context);
     }
 
     fn close(&mut self, context: &mut Context) {
-        context.push(Effect::CancelWatch);
+        context.push(UploadEffect::CancelWatch);
         self.is_closing = true;
     }
 }

@@ -10,33 +10,33 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::EndedLease;
 use holdfast_core::{Credentials, Node};
 
-use crate::event::{Event, Id, LeaseEnd, Renewals, shortened};
+use crate::event::{Id, LeaseEnd, Renewals, TimelineEvent, shortened};
 
 /// The number of expired leases for which a later renewal is recorded.
 const EXPIRED_MAX: usize = 4096;
 
 /// Invariant: each lease in `leases` exists, or is in `expired`. So clients cannot fill it with invented ids.
 #[derive(Debug)]
-pub struct Holders {
+pub struct ObservedHolders {
     /// The boxes keep the table small, because it needs three times its memory at the moment when it grows.
-    leases: HashMap<LeaseId, Box<Holder>>,
+    leases: HashMap<LeaseId, Box<ObservedHolder>>,
     /// The latest leases that have expired, oldest first.
     expired: VecDeque<LeaseId>,
 }
 
-impl Default for Holders {
-    fn default() -> Holders {
+impl Default for ObservedHolders {
+    fn default() -> ObservedHolders {
         // Clients choose the ids, so the hash needs secret keys.
         let random = RandomState::new();
         let [a, b, c, d] = [0, 1, 2, 3].map(|number| random.hash_one(number));
         let leases = HashMap::with_hasher(ahash::RandomState::with_seeds(a, b, c, d));
-        Holders { leases, expired: VecDeque::new() }
+        ObservedHolders { leases, expired: VecDeque::new() }
     }
 }
 
 /// Times are in milliseconds by the monotonic clock.
 #[derive(Debug, Default)]
-struct Holder {
+struct ObservedHolder {
     address: Option<IpAddr>,
     user: Box<str>,
     confirmed_ms: Option<i64>,
@@ -46,7 +46,8 @@ struct Holder {
     state: State,
 }
 
-const _: () = assert!(size_of::<Holder>() <= 128, "the core's reserve for a lease has room for its holder");
+const _: () =
+    assert!(size_of::<ObservedHolder>() <= 128, "the core's reserve for a lease has room for its holder");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
@@ -59,9 +60,9 @@ enum State {
     Expired,
 }
 
-impl Holder {
-    fn renewals(&self, lease: LeaseId, now_ms: i64) -> Event {
-        Event::Renewals(Renewals {
+impl ObservedHolder {
+    fn renewals(&self, lease: LeaseId, now_ms: i64) -> TimelineEvent {
+        TimelineEvent::Renewals(Renewals {
             lease: lease.0,
             address: self.address.map_or(String::new(), |address| address.to_string()),
             user: self.user.to_string(),
@@ -77,23 +78,23 @@ impl Holder {
     }
 }
 
-impl Holders {
+impl ObservedHolders {
     /// The holder of a lease that exists.
-    fn holder(&mut self, node: &Node, lease: LeaseId) -> Option<&mut Holder> {
+    fn holder(&mut self, node: &Node, lease: LeaseId) -> Option<&mut ObservedHolder> {
         let holder = match self.leases.entry(lease) {
             Entry::Vacant(_) if !node.state().leases.exists(lease) => return None,
             entry => entry.or_default(),
         };
         if holder.state == State::Expired && node.state().leases.exists(lease) {
             // Its id was granted again.
-            **holder = Holder::default();
+            **holder = ObservedHolder::default();
         }
         Some(holder)
     }
 
     pub fn on_grant(&mut self, node: &Node, lease: LeaseId, now_ms: i64, address: Option<IpAddr>) {
         if let Some(holder) = self.holder(node, lease) {
-            *holder = Holder { address, confirmed_ms: Some(now_ms), ..Holder::default() };
+            *holder = ObservedHolder { address, confirmed_ms: Some(now_ms), ..ObservedHolder::default() };
         }
     }
 
@@ -105,7 +106,7 @@ impl Holders {
         now_ms: i64,
         address: Option<IpAddr>,
         credentials: &Credentials,
-    ) -> Option<Event> {
+    ) -> Option<TimelineEvent> {
         let holder = self.holder(node, lease)?;
         holder.tried_ms.get_or_insert(now_ms);
         if holder.state == State::Expired {
@@ -121,7 +122,7 @@ impl Holders {
     }
 
     /// A renewal has succeeded. Returns an event for the first one of a client, since memory does not survive a crash.
-    pub fn on_renewal(&mut self, lease: LeaseId, now_ms: i64) -> Option<Event> {
+    pub fn on_renewal(&mut self, lease: LeaseId, now_ms: i64) -> Option<TimelineEvent> {
         let holder = self.leases.get_mut(&lease).filter(|holder| holder.state != State::Expired)?;
         holder.interval_ms = holder.confirmed_ms.replace(now_ms).map(|before_ms| now_ms - before_ms);
         holder.tried_ms = None;
@@ -137,7 +138,7 @@ impl Holders {
     }
 
     /// Returns the events for the end of a lease. A revocation that deletes no key has none.
-    pub fn on_end(&mut self, ended: &EndedLease, now_ms: i64) -> impl Iterator<Item = Event> + use<> {
+    pub fn on_end(&mut self, ended: &EndedLease, now_ms: i64) -> impl Iterator<Item = TimelineEvent> + use<> {
         let holder = self.leases.remove(&ended.id).unwrap_or_default();
         if self.leases.capacity() > 8 * self.leases.len().max(EXPIRED_MAX) {
             self.leases.shrink_to_fit();
@@ -156,11 +157,12 @@ impl Holders {
             forwarded: holder.forwarded.map(|(member, at_ms)| (member, now_ms - at_ms)),
         });
         let renewals = (ended.has_expired && holder.has_client()).then(|| holder.renewals(ended.id, now_ms));
-        renewals.into_iter().chain(end.map(Event::LeaseEnded))
+        renewals.into_iter().chain(end.map(TimelineEvent::LeaseEnded))
     }
 
     fn remember_expiry(&mut self, lease: LeaseId) {
-        self.leases.insert(lease, Box::new(Holder { state: State::Expired, ..Holder::default() }));
+        self.leases
+            .insert(lease, Box::new(ObservedHolder { state: State::Expired, ..ObservedHolder::default() }));
         self.expired.push_back(lease);
         if self.expired.len() > EXPIRED_MAX
             && let Some(oldest) = self.expired.pop_front()
@@ -171,13 +173,14 @@ impl Holders {
     }
 
     /// Forgets the leases that a snapshot has ended, and returns what was seen of their holders, ordered by lease.
-    pub fn take_vanished(&mut self, node: &Node, now_ms: i64) -> Vec<Event> {
-        let has_vanished = |lease: &LeaseId, holder: &mut Box<Holder>| {
+    pub fn take_vanished(&mut self, node: &Node, now_ms: i64) -> Vec<TimelineEvent> {
+        let has_vanished = |lease: &LeaseId, holder: &mut Box<ObservedHolder>| {
             holder.state != State::Expired && !node.state().leases.exists(*lease)
         };
         let vanished = self.leases.extract_if(has_vanished).filter(|(_, holder)| holder.has_client());
-        let mut events: Vec<Event> = vanished.map(|(lease, holder)| holder.renewals(lease, now_ms)).collect();
-        events.sort_by_key(Event::lease);
+        let mut events: Vec<TimelineEvent> =
+            vanished.map(|(lease, holder)| holder.renewals(lease, now_ms)).collect();
+        events.sort_by_key(TimelineEvent::lease);
         events
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the times in which the link to a member is slow, from the probes that its connection sends every second.
 
-use crate::event::{Event, Id};
+use crate::event::{Id, TimelineEvent};
 
 /// The interval between two probes. A link may have become slow this long before the first slow probe was sent.
 const PROBE_MS: i64 = 1000;
@@ -10,7 +10,7 @@ const RESPONSE_MS_MAX: i64 = 5000;
 
 /// Times are in milliseconds by the monotonic clock.
 #[derive(Debug, Default)]
-pub struct RoundTrips {
+pub struct ObservedRoundTrips {
     latest: Option<Response>,
     slow: Option<Slowness>,
 }
@@ -27,9 +27,15 @@ struct Slowness {
     round_trip_ms: i64,
 }
 
-impl RoundTrips {
+impl ObservedRoundTrips {
     /// The response to a probe has arrived. `slow_ms`: the shortest round trip that counts as slow.
-    pub fn on_response(&mut self, member: Id, now_ms: i64, took_ms: i64, slow_ms: i64) -> [Option<Event>; 2] {
+    pub fn on_response(
+        &mut self,
+        member: Id,
+        now_ms: i64,
+        took_ms: i64,
+        slow_ms: i64,
+    ) -> [Option<TimelineEvent>; 2] {
         // A recorded round trip is right within a factor of one and a half.
         let differs =
             |slow: &mut Slowness| 2 * took_ms.max(slow.round_trip_ms) > 3 * took_ms.min(slow.round_trip_ms);
@@ -42,20 +48,20 @@ impl RoundTrips {
         let begun = before.filter(|before| self.slow.is_none() && is_slow(before)).map(|before| {
             let since_ms = before.at_ms - before.took_ms - PROBE_MS;
             self.slow = Some(Slowness { since_ms, round_trip_ms: took_ms });
-            Event::SlowLink { member, ms: now_ms - since_ms, round_trip_ms: took_ms }
+            TimelineEvent::SlowLink { member, ms: now_ms - since_ms, round_trip_ms: took_ms }
         });
         [ended, begun]
     }
 
-    pub fn on_tick(&mut self, member: Id, now_ms: i64) -> Option<Event> {
+    pub fn on_tick(&mut self, member: Id, now_ms: i64) -> Option<TimelineEvent> {
         self.latest.take_if(|latest| now_ms - latest.at_ms > RESPONSE_MS_MAX)?;
         self.slow.take().map(|slow| slow.end(member, now_ms))
     }
 }
 
 impl Slowness {
-    fn end(self, member: Id, now_ms: i64) -> Event {
-        Event::SlowLinkEnded { member, ms: now_ms - self.since_ms, round_trip_ms: self.round_trip_ms }
+    fn end(self, member: Id, now_ms: i64) -> TimelineEvent {
+        TimelineEvent::SlowLinkEnded { member, ms: now_ms - self.since_ms, round_trip_ms: self.round_trip_ms }
     }
 }
 
@@ -64,8 +70,8 @@ mod tests {
     use super::*;
 
     /// The events for responses, each with its time and its round trip.
-    fn events(responses: &[(i64, i64)]) -> Vec<Event> {
-        let mut link = RoundTrips::default();
+    fn events(responses: &[(i64, i64)]) -> Vec<TimelineEvent> {
+        let mut link = ObservedRoundTrips::default();
         responses
             .iter()
             .flat_map(|(at_ms, took_ms)| link.on_response(7, *at_ms, *took_ms, 500))
@@ -80,8 +86,8 @@ mod tests {
 
     #[test]
     fn slow_link_is_recorded_once_with_its_beginning_and_its_end() {
-        let begun = Event::SlowLink { member: 7, ms: 5000, round_trip_ms: 3000 };
-        let ended = Event::SlowLinkEnded { member: 7, ms: 7000, round_trip_ms: 3000 };
+        let begun = TimelineEvent::SlowLink { member: 7, ms: 5000, round_trip_ms: 3000 };
+        let ended = TimelineEvent::SlowLinkEnded { member: 7, ms: 7000, round_trip_ms: 3000 };
         assert_eq!(events(&[(1001, 1), (5000, 3000), (6000, 3000), (7100, 3100), (8000, 1)]), [begun, ended]);
     }
 }

@@ -1,9 +1,9 @@
 //! The picture of an answer: a lane for each member, and one for the lease.
 
 use super::lanes::{Bar, Lane, Picture, Tone};
-use crate::event::{Entry, Event, Id};
+use crate::event::{Id, TimelineEntry, TimelineEvent};
 use crate::incident::{Incident, Names};
-use crate::trouble::{self, Cause, Trouble};
+use crate::trouble::{self, Trouble, TroubleCause};
 use crate::why::{Subject, What};
 use crate::words;
 
@@ -46,9 +46,9 @@ pub fn of(incident: &Incident, subject: &Subject) -> Picture {
 /// Which leader a member has followed, except while it was down. `None`: it has no timeline.
 fn role_bars(incident: &Incident, names: &Names, member: Id, troubles: &[&Trouble]) -> Option<Vec<Bar>> {
     let changes =
-        incident.timeline(member)?.entries.iter().filter_map(|Entry { at_ms, event }| match event {
-            Event::Leader { leader, .. } => Some((*at_ms, *leader)),
-            Event::Started(_) => Some((*at_ms, None)),
+        incident.timeline(member)?.entries.iter().filter_map(|TimelineEntry { at_ms, event }| match event {
+            TimelineEvent::Leader { leader, .. } => Some((*at_ms, *leader)),
+            TimelineEvent::Started(_) => Some((*at_ms, None)),
             _ => None,
         });
     let changes: Vec<(i64, Option<Id>)> = changes.collect();
@@ -81,17 +81,17 @@ fn trouble_bars(names: &Names, troubles: &[&Trouble]) -> Vec<Bar> {
 }
 
 /// `peers`: the members that its messages do not reach.
-fn label(cause: Cause, peers: &str) -> String {
+fn label(cause: TroubleCause, peers: &str) -> String {
     match cause {
-        Cause::StalledDisk => "disk stalls".to_owned(),
-        Cause::Paused => "process does not run".to_owned(),
-        Cause::Overload => "too busy".to_owned(),
-        Cause::Killed => "down, without a shutdown".to_owned(),
-        Cause::Failed => "down, after an error".to_owned(),
-        Cause::Shutdown => "shut down".to_owned(),
-        Cause::Unreachable => "silent".to_owned(),
-        Cause::Forced => "a cluster of its own".to_owned(),
-        Cause::SlowNetwork => format!("slow link to {peers}"),
+        TroubleCause::StalledDisk => "disk stalls".to_owned(),
+        TroubleCause::Paused => "process does not run".to_owned(),
+        TroubleCause::Overload => "too busy".to_owned(),
+        TroubleCause::Killed => "down, without a shutdown".to_owned(),
+        TroubleCause::Failed => "down, after an error".to_owned(),
+        TroubleCause::Shutdown => "shut down".to_owned(),
+        TroubleCause::Unreachable => "silent".to_owned(),
+        TroubleCause::Forced => "a cluster of its own".to_owned(),
+        TroubleCause::SlowNetwork => format!("slow link to {peers}"),
         _ => format!("does not reach {peers}"),
     }
 }

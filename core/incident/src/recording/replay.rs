@@ -23,7 +23,7 @@ const ELECTION_NS_MAX: u64 = 1 << 48;
 /// Why a recording cannot be replayed at all.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum ReplayError {
+pub enum RecordingReadError {
     #[error("it is not a recording; `holdfast --recording-dir` writes one")]
     NoRecording,
     #[error(
@@ -45,7 +45,7 @@ pub enum ReplayError {
 /// Why a replay has no further turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Ending {
+pub enum ReplayEnd {
     /// The file ends after a whole frame.
     End,
     /// The recording has reached its limit, and the node has continued.
@@ -67,12 +67,12 @@ struct Records<R> {
 }
 
 impl<R: Read> Records<R> {
-    fn next(&mut self) -> io::Result<Result<Record<'static>, Ending>> {
+    fn next(&mut self) -> io::Result<Result<Record<'static>, ReplayEnd>> {
         if self.frame.is_empty() {
             self.offset = self.next_offset;
             let header = self.read(FRAME_HEADER_BYTES as u64)?;
             if header.is_empty() {
-                return Ok(Err(Ending::End));
+                return Ok(Err(ReplayEnd::End));
             }
             let mut header = Decoder(header);
             let (Ok(length), Ok(crc)) = (header.u32(), header.u32()) else { return Ok(Err(self.damaged())) };
@@ -98,13 +98,13 @@ impl<R: Read> Records<R> {
         Ok(bytes.into())
     }
 
-    fn damaged(&self) -> Ending {
-        Ending::Damaged { offset: self.offset }
+    fn damaged(&self) -> ReplayEnd {
+        ReplayEnd::Damaged { offset: self.offset }
     }
 }
 
 /// A node that repeats a recorded run.
-pub struct Replay<R> {
+pub struct RecordedRun<R> {
     pub opening: Opening,
     node: Node,
     records: Records<R>,
@@ -117,15 +117,17 @@ pub struct Replay<R> {
     effects: Effects,
 }
 
-impl<R: Read> Replay<R> {
+impl<R: Read> RecordedRun<R> {
     /// Reads the recorded files, and opens the node.
-    pub fn open(file: R) -> Result<Replay<R>, ReplayError> {
+    pub fn open(file: R) -> Result<RecordedRun<R>, RecordingReadError> {
         let mut records = Records { file, frame: Bytes::new(), offset: 0, next_offset: 0 };
         check_first_line(&records.read(FIRST_LINE.len() as u64)?)?;
 
-        let Ok(Record::Opening(opening, listing)) = records.next()? else { return Err(ReplayError::NoTurn) };
+        let Ok(Record::Opening(opening, listing)) = records.next()? else {
+            return Err(RecordingReadError::NoTurn);
+        };
         if !is_plausible(&opening) || listing.iter().any(|file| file.len > FILE_BYTES_MAX) {
-            return Err(ReplayError::NoRecording);
+            return Err(RecordingReadError::NoRecording);
         }
 
         let mut chunks: BTreeMap<String, BTreeMap<u64, Bytes>> = BTreeMap::new();
@@ -135,7 +137,7 @@ impl<R: Read> Replay<R> {
                     chunks.entry(path.into_owned()).or_default().insert(offset, bytes.into_owned().into());
                 }
                 Ok(record @ Record::Inputs { .. }) => break record,
-                _ => return Err(ReplayError::NoTurn),
+                _ => return Err(RecordingReadError::NoTurn),
             }
         };
 
@@ -143,8 +145,8 @@ impl<R: Read> Replay<R> {
             ReadWith(|path: &str, offset, length| Ok(read_range(chunks.get(path), offset, length)));
         let version = opening.config.state_version_max;
         let recovered = Recovered::read_and_apply(&listing, version, &opening.recovery_limits, &mut source);
-        let node = opening.open(recovered.map_err(ReplayError::Recover)?.found)?;
-        Ok(Replay {
+        let node = opening.open(recovered.map_err(RecordingReadError::Recover)?.found)?;
+        Ok(RecordedRun {
             opening: *opening,
             node,
             records,
@@ -158,7 +160,7 @@ impl<R: Read> Replay<R> {
 
     /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has
     /// panicked in this turn, so does this function.
-    pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, Ending>> {
+    pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, ReplayEnd>> {
         let record = match self.next.take() {
             Some(record) => Ok(record),
             None => self.records.next()?,
@@ -171,7 +173,7 @@ impl<R: Read> Replay<R> {
             Ok(Record::Inputs { now_ns, inputs }) => {
                 (self.now, self.inputs) = (Instant(now_ns), inputs.into_owned())
             }
-            Ok(Record::Full) => return Ok(Err(Ending::Full)),
+            Ok(Record::Full) => return Ok(Err(ReplayEnd::Full)),
             Ok(_) => return Ok(Err(self.records.damaged())),
             Err(ending) => return Ok(Err(ending)),
         }
@@ -181,7 +183,7 @@ impl<R: Read> Replay<R> {
         Ok(match self.records.next()? {
             Ok(Record::Digest(recorded)) if recorded == digest::of(&self.effects.list) => Ok(true),
             // The recorded node has had other effects, or has not completed this turn.
-            Ok(_) | Err(Ending::End) => Err(Ending::Differs),
+            Ok(_) | Err(ReplayEnd::End) => Err(ReplayEnd::Differs),
             Err(ending) => Err(ending),
         })
     }
@@ -228,13 +230,13 @@ impl<R: Read> Replay<R> {
     }
 }
 
-fn check_first_line(line: &[u8]) -> Result<(), ReplayError> {
+fn check_first_line(line: &[u8]) -> Result<(), RecordingReadError> {
     if !line.starts_with(b"Holdfast recording ") {
-        return Err(ReplayError::NoRecording);
+        return Err(RecordingReadError::NoRecording);
     }
     // A file that ends within the line has no turn, which the next read finds.
     if !FIRST_LINE.as_bytes().starts_with(line) {
-        return Err(ReplayError::OtherRelease);
+        return Err(RecordingReadError::OtherRelease);
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ fn record(seed: u64, recorded_seed: u64, last: Option<Input>) -> Vec<u8> {
     file
 }
 
-fn run_to_end(replay: &mut Replay<&[u8]>) -> Ending {
+fn run_to_end(replay: &mut RecordedRun<&[u8]>) -> ReplayEnd {
     loop {
         if let Err(ending) = replay.step(Instant(u64::MAX)).expect("memory can be read") {
             return ending;
@@ -49,21 +49,21 @@ fn run_to_end(replay: &mut Replay<&[u8]>) -> Ending {
     }
 }
 
-fn outcome(file: &[u8]) -> Option<(Ending, u64)> {
-    let mut replay = Replay::open(file).ok()?;
+fn outcome(file: &[u8]) -> Option<(ReplayEnd, u64)> {
+    let mut replay = RecordedRun::open(file).ok()?;
     Some((run_to_end(&mut replay), replay.turns()))
 }
 
 #[test]
 fn replay_is_identical_unless_the_node_differs() {
-    assert_eq!(outcome(&record(7, 7, None)), Some((Ending::End, TURNS)));
-    assert!(matches!(outcome(&record(7, 8, None)), Some((Ending::Differs, ..TURNS))));
+    assert_eq!(outcome(&record(7, 7, None)), Some((ReplayEnd::End, TURNS)));
+    assert!(matches!(outcome(&record(7, 8, None)), Some((ReplayEnd::Differs, ..TURNS))));
 }
 
 #[test]
 fn failed_assertion_is_repeated() {
     let file = record(7, 7, Some(Input::Persisted { through: Lsn(1 << 40) }));
-    let mut replay = Replay::open(&file[..]).expect("the file is whole");
+    let mut replay = RecordedRun::open(&file[..]).expect("the file is whole");
     assert!(catch_unwind(AssertUnwindSafe(|| run_to_end(&mut replay))).is_err());
     assert_eq!(replay.turns(), TURNS + 1);
 }
@@ -73,7 +73,7 @@ fn recording_of_another_release_is_refused() {
     let other_line = FIRST_LINE.replace(RELEASE, "1");
     let file = [other_line.as_bytes(), &record(7, 7, None)[FIRST_LINE.len()..]].concat();
 
-    assert!(matches!(Replay::open(&file[..]), Err(ReplayError::OtherRelease)));
+    assert!(matches!(RecordedRun::open(&file[..]), Err(RecordingReadError::OtherRelease)));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn transaction_that_could_overflow_the_stack_is_damage() {
     let request = Request::Txn(txn);
     let input = Input::Client { waiter: WaiterId(2), credentials: Credentials::None, address: None, request };
 
-    assert!(matches!(outcome(&record(7, 7, Some(input))), Some((Ending::Damaged { .. }, TURNS))));
+    assert!(matches!(outcome(&record(7, 7, Some(input))), Some((ReplayEnd::Damaged { .. }, TURNS))));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn options_are_recorded() {
     recorder.inputs(Instant(0), &[]);
     let file = [first_line, recorder.take()].concat();
 
-    assert_eq!(Replay::open(&file[..]).expect("the file is whole").opening.options, opening.options);
+    assert_eq!(RecordedRun::open(&file[..]).expect("the file is whole").opening.options, opening.options);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn settings_that_no_member_has_are_refused() {
         let (mut recorder, first_line) = Recorder::new(&opening, &[], u64::MAX);
         recorder.inputs(Instant(0), &[]);
         let file = [first_line, recorder.take()].concat();
-        assert!(matches!(Replay::open(&file[..]), Err(ReplayError::NoRecording)));
+        assert!(matches!(RecordedRun::open(&file[..]), Err(RecordingReadError::NoRecording)));
     }
 }
 
@@ -132,8 +132,11 @@ fn cut_or_changed_file_is_replayed_as_far_as_it_is_whole() {
     for at in 0..file.len() {
         let mut changed = file.clone();
         changed[at] ^= 0x10;
-        assert!(matches!(outcome(&changed), None | Some((Ending::Damaged { .. }, ..TURNS))), "byte {at}");
+        assert!(matches!(outcome(&changed), None | Some((ReplayEnd::Damaged { .. }, ..TURNS))), "byte {at}");
         let cut = outcome(&file[..at]);
-        assert!(matches!(cut, None | Some((Ending::Damaged { .. } | Ending::End, ..TURNS))), "byte {at}");
+        assert!(
+            matches!(cut, None | Some((ReplayEnd::Damaged { .. } | ReplayEnd::End, ..TURNS))),
+            "byte {at}"
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::go_client::{RENEWAL_CHECK_MS, renewal_interval_ms};
 use crate::incident::Incident;
-use crate::trouble::{Cause, ONGOING, Trouble};
+use crate::trouble::{ONGOING, Trouble, TroubleCause};
 use crate::why::{Subject, What, unknown_voters};
 
 const SHORTENED: &str = "What lasts for more than ten minutes after the incident ends then.";
@@ -20,10 +20,10 @@ pub fn guesses(incident: &Incident, subject: &Subject, troubles: &[Trouble], las
     for trouble in troubles {
         let name = names.of(trouble.member);
         guesses.extend(match trouble.cause {
-            Cause::Unreachable => {
+            TroubleCause::Unreachable => {
                 Some(format!("{name} is down while it is silent. It may have been paused or cut off."))
             }
-            Cause::Network => {
+            TroubleCause::Network => {
                 Some("Messages that did not arrive are lost. They may have been only delayed.".to_owned())
             }
             _ if !trouble.is_start_known => {
@@ -31,8 +31,8 @@ pub fn guesses(incident: &Incident, subject: &Subject, troubles: &[Trouble], las
             }
             _ => None,
         });
-        let has_end =
-            trouble.until_ms != ONGOING || matches!(trouble.cause, Cause::SlowNetwork | Cause::StalledDisk);
+        let has_end = trouble.until_ms != ONGOING
+            || matches!(trouble.cause, TroubleCause::SlowNetwork | TroubleCause::StalledDisk);
         if has_end && trouble.until_ms > last_ms {
             guesses.push(SHORTENED.to_owned());
         }
@@ -70,9 +70,15 @@ pub fn assumptions(incident: &Incident, subject: &Subject, troubles: &[Trouble])
         if holder.interval_ms.is_some_and(|ms| ms > renewal_interval_ms(*ttl_s) + RENEWAL_CHECK_MS));
     let all = [
         (is_other_client, "The holder renews more often than the real one has last done."),
-        (has(Cause::Overload), "A member that was too busy does not run at all."),
-        (has(Cause::Shutdown), "A member that was shut down is killed, so the replay reports no shutdown."),
-        (has(Cause::SlowNetwork), "A slow link always has its longest delay, half of it in each direction."),
+        (has(TroubleCause::Overload), "A member that was too busy does not run at all."),
+        (
+            has(TroubleCause::Shutdown),
+            "A member that was shut down is killed, so the replay reports no shutdown.",
+        ),
+        (
+            has(TroubleCause::SlowNetwork),
+            "A slow link always has its longest delay, half of it in each direction.",
+        ),
         (timings().min() != timings().max(), "All members have the longest election timeout of any."),
         (has_learner, "The learners make no difference, and are left out."),
         (lacks_renewal, "The fault begins just before a renewal is due. The last one is not recorded."),

@@ -1,11 +1,11 @@
 //! The steps of an incident, in the words that a person would write.
 
-use super::{AFTERMATH_MS_MAX, Kind, LEAD_MS, orders_elections};
-use crate::event::{Entry, Event, HandOverReason, Id};
+use super::{AFTERMATH_MS_MAX, IncidentKind, LEAD_MS, orders_elections};
+use crate::event::{HandOverReason, Id, TimelineEntry, TimelineEvent};
 use crate::go_client::{reconnection_ms, renewal_interval_ms};
 use crate::incident::Incident;
-use crate::trouble::{self, Cause, ONGOING, Trouble};
-use crate::why::{self, Holder, Subject, What};
+use crate::trouble::{self, ONGOING, Trouble, TroubleCause};
+use crate::why::{self, HolderEvidence, Subject, What};
 
 /// A holder has its lock, and has renewed its lease for the first time, this long after its start.
 const START_MS: i64 = 100;
@@ -19,7 +19,7 @@ const RESERVED: [&str; 9] =
 
 pub struct Steps<'a> {
     incident: &'a Incident,
-    kind: Kind,
+    kind: IncidentKind,
     members: Vec<Id>,
     pub names: Vec<String>,
     /// Each with its time in the incident.
@@ -34,7 +34,7 @@ impl<'a> Steps<'a> {
     pub fn new(
         incident: &'a Incident,
         subject: &Subject,
-        (kind, cause): (Kind, Cause),
+        (kind, cause): (IncidentKind, TroubleCause),
         members: Vec<Id>,
         troubles: &[Trouble],
     ) -> Steps<'a> {
@@ -51,7 +51,7 @@ impl<'a> Steps<'a> {
             assumptions: Vec::new(),
         };
 
-        if kind == Kind::LateExpiry {
+        if kind == IncidentKind::LateExpiry {
             let text = "Each change of the leader hits the member that leads then, so the leaders may be others than \
                 in the cluster.";
             steps.assumptions.push(text.to_owned());
@@ -97,7 +97,7 @@ impl<'a> Steps<'a> {
     /// The member that a fault hits. A replay may elect other members, and only faults of its leaders delay an expiry.
     fn target(&self, number: usize, at_ms: i64) -> String {
         let leads = || why::leader_at(self.incident, at_ms - TRANSFER_MS) == Some(self.members[number]);
-        if self.kind == Kind::LateExpiry && leads() { "leader".to_owned() } else { self.word(number) }
+        if self.kind == IncidentKind::LateExpiry && leads() { "leader".to_owned() } else { self.word(number) }
     }
 
     /// A name for a holder or a step that no member has.
@@ -114,33 +114,44 @@ impl<'a> Steps<'a> {
     }
 
     /// The step with which the first leader gives up its leadership on purpose.
-    fn add_resignation(&mut self, at_ms: i64, cause: Cause, successor: Option<Id>) {
+    fn add_resignation(&mut self, at_ms: i64, cause: TroubleCause, successor: Option<Id>) {
         let leader = self.word(0);
-        if cause == Cause::Shutdown {
+        if cause == TroubleCause::Shutdown {
             self.add(at_ms - LEAD_MS / 2, format!("transfer leadership {leader} waits=false"));
-        } else if cause == Cause::Transfer && successor.is_some() && self.members.len() > 1 {
+        } else if cause == TroubleCause::Transfer && successor.is_some() && self.members.len() > 1 {
             self.add(at_ms, format!("move leader to {} waits=false", self.word(1)));
         }
     }
 
     /// The changes of the leader that no fault of the scenario causes. Each prolongs the lease.
     fn add_handovers(&mut self, subject: &Subject) {
-        for (_, Entry { at_ms, event }) in self.incident.merged(subject.from_ms, subject.at_ms) {
-            let Event::HandedOver { to, reason: HandOverReason::Request | HandOverReason::Shutdown, .. } =
-                event
+        for (_, TimelineEntry { at_ms, event }) in self.incident.merged(subject.from_ms, subject.at_ms) {
+            let TimelineEvent::HandedOver {
+                to,
+                reason: HandOverReason::Request | HandOverReason::Shutdown,
+                ..
+            } = event
             else {
                 continue;
             };
             let Some(successor) = self.number(*to) else { continue };
-            let successor =
-                if self.kind == Kind::LateExpiry { "follower".to_owned() } else { self.word(successor) };
+            let successor = if self.kind == IncidentKind::LateExpiry {
+                "follower".to_owned()
+            } else {
+                self.word(successor)
+            };
             self.add(at_ms - TRANSFER_MS / 2, format!("move leader to {successor} waits=false"));
         }
     }
 
     /// Members that end together leave no record of when. They may have been down since their last entries.
-    fn assume_longest_outage(&mut self, troubles: &mut [Trouble], holder: Option<&Holder>, ttl_s: i64) {
-        let is_unseen = |it: &Trouble| it.cause == Cause::Killed && !it.is_start_known;
+    fn assume_longest_outage(
+        &mut self,
+        troubles: &mut [Trouble],
+        holder: Option<&HolderEvidence>,
+        ttl_s: i64,
+    ) {
+        let is_unseen = |it: &Trouble| it.cause == TroubleCause::Killed && !it.is_start_known;
         let Some(returned_ms) = troubles.iter().filter(|it| is_unseen(it)).map(|it| it.until_ms).min() else {
             return;
         };
@@ -157,8 +168,8 @@ impl<'a> Steps<'a> {
     fn add_holder(
         &mut self,
         subject: &Subject,
-        (ttl_s, holder): (i64, Option<&Holder>),
-        cause: Cause,
+        (ttl_s, holder): (i64, Option<&HolderEvidence>),
+        cause: TroubleCause,
         troubles: &[Trouble],
     ) {
         let name = self.unused("holder");
@@ -177,7 +188,7 @@ impl<'a> Steps<'a> {
         self.first_ms = self.first_ms.min(start_ms);
         self.add(start_ms, format!("holder {name} ttl={} to={}", ttl_s.max(1), self.word(member)));
 
-        if cause == Cause::SilentHolder {
+        if cause == TroubleCause::SilentHolder {
             let step = match holder.and_then(|holder| holder.tried_ms) {
                 Some(tried_ms) => {
                     format!("pause {name} {}ms", (tried_ms.min(self.last_ms) - renewed_ms).max(1))
@@ -201,7 +212,7 @@ impl<'a> Steps<'a> {
     }
 
     /// `left`: the members of the second cluster. Their troubles end with its start.
-    fn add_split(&mut self, at_ms: i64, cause: Cause, left: &[Id], troubles: &mut Vec<Trouble>) {
+    fn add_split(&mut self, at_ms: i64, cause: TroubleCause, left: &[Id], troubles: &mut Vec<Trouble>) {
         let names = self.incident.names();
         let number_of = |member: &Id| self.names.iter().position(|name| *name == names.of(*member));
         let mut numbers: Vec<usize> =
@@ -217,13 +228,13 @@ impl<'a> Steps<'a> {
         }
 
         let has_left = |member: Id| numbers.iter().any(|number| self.members[*number] == member);
-        troubles.retain(|it| it.from_ms < at_ms && it.cause != Cause::Forced);
+        troubles.retain(|it| it.from_ms < at_ms && it.cause != TroubleCause::Forced);
         for trouble in troubles.iter_mut().filter(|it| it.cause.is_down() && has_left(it.member)) {
             trouble.until_ms = if trouble.until_ms + LEAD_MS < at_ms { trouble.until_ms } else { ONGOING };
         }
 
         let words: Vec<String> = numbers.iter().map(|number| self.word(*number)).collect();
-        if cause == Cause::Restored {
+        if cause == TroubleCause::Restored {
             let backup = self.unused("backup");
             self.add(self.first_ms, format!("backup {} as={backup}", self.word(0)));
             return self.add(at_ms, format!("restore apart {} backup={backup}", words.join(",")));
@@ -246,7 +257,7 @@ impl<'a> Steps<'a> {
         let member = self.target(number, trouble.from_ms);
         let lasts_ms = self.lasts_ms(trouble);
         let step = match (trouble.cause, trouble.peer) {
-            (Cause::SlowNetwork, Some(peer)) => {
+            (TroubleCause::SlowNetwork, Some(peer)) => {
                 let Some(peer) = self.number(peer) else { return };
                 let name = self.unused(&format!("delay{}", self.steps.len() + 1));
                 let adds_ms = (trouble.round_trip_ms / 2).max(1);
@@ -257,9 +268,9 @@ impl<'a> Steps<'a> {
                 return self.add(trouble.until_ms, format!("heal {name}"));
             }
             (_, Some(_)) => return,
-            (Cause::Paused | Cause::Overload, _) => format!("pause {member} {lasts_ms}ms"),
+            (TroubleCause::Paused | TroubleCause::Overload, _) => format!("pause {member} {lasts_ms}ms"),
             // The disk is noticed only if there is something to write.
-            (Cause::StalledDisk, _) => {
+            (TroubleCause::StalledDisk, _) => {
                 self.add(trouble.from_ms, format!("stall disk {member} lasts={lasts_ms}ms"));
                 format!("put {} k v waits=false", self.word(0))
             }
@@ -268,11 +279,12 @@ impl<'a> Steps<'a> {
                 let down =
                     if trouble.until_ms == ONGOING { String::new() } else { format!(" down={lasts_ms}ms") };
                 // After a handover, the member that shuts down is a follower.
-                let member = if trouble.cause == Cause::Shutdown && self.kind == Kind::LateExpiry {
-                    "old_leader"
-                } else {
-                    &member
-                };
+                let member =
+                    if trouble.cause == TroubleCause::Shutdown && self.kind == IncidentKind::LateExpiry {
+                        "old_leader"
+                    } else {
+                        &member
+                    };
                 format!("{verb} {member}{down}")
             }
         };
@@ -281,8 +293,8 @@ impl<'a> Steps<'a> {
 
     /// Whether the replay must hide the end of a leader from the others, as a power loss does.
     fn is_silent(&self, trouble: &Trouble) -> bool {
-        let is_evidence = |entry: &Entry| {
-            matches!(entry.event, Event::LeaderEnded { member } | Event::LeaderDisconnected { member }
+        let is_evidence = |entry: &TimelineEntry| {
+            matches!(entry.event, TimelineEvent::LeaderEnded { member } | TimelineEvent::LeaderDisconnected { member }
                 if member == trouble.member)
                 && trouble.overlaps(entry.at_ms, entry.at_ms)
         };
@@ -300,7 +312,7 @@ impl<'a> Steps<'a> {
             Some(Link { from, to, from_ms: it.from_ms, until_ms: it.until_ms })
         };
         let mut links: Vec<Link> =
-            troubles.iter().filter(|it| it.cause != Cause::SlowNetwork).filter_map(link).collect();
+            troubles.iter().filter(|it| it.cause != TroubleCause::SlowNetwork).filter_map(link).collect();
         let mut cuts: Vec<(String, Vec<Link>)> = Vec::new();
         for number in 0..self.members.len() {
             let others = || (0..self.members.len()).filter(move |other| *other != number);

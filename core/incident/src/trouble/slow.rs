@@ -1,7 +1,7 @@
 //! Tells slow links from those that lose messages. When a link becomes slow, nothing arrives for a while either.
 
-use super::{Cause, Trouble, spread_ms};
-use crate::event::{Entry, Event, Id};
+use super::{Trouble, TroubleCause, spread_ms};
+use crate::event::{Id, TimelineEntry, TimelineEvent};
 use crate::incident::{Incident, Timeline};
 
 /// A connection ends after this time without data, so a longer silence is no delay.
@@ -13,21 +13,25 @@ pub fn measured(timeline: &Timeline, until_ms: i64) -> Vec<Trouble> {
     let slow = |peer: Id, from_ms, until_ms, round_trip_ms| Trouble {
         peer: Some(peer),
         round_trip_ms,
-        ..Trouble::new(Cause::SlowNetwork, timeline.member, from_ms, until_ms)
+        ..Trouble::new(TroubleCause::SlowNetwork, timeline.member, from_ms, until_ms)
     };
     let mut open: Vec<Trouble> = Vec::new();
     let mut ended = Vec::new();
     let mut last_ms = 0;
-    for Entry { at_ms, event } in timeline.entries.iter().filter(|entry| entry.event.lease().is_none()) {
+    for TimelineEntry { at_ms, event } in
+        timeline.entries.iter().filter(|entry| entry.event.lease().is_none())
+    {
         match *event {
-            Event::SlowLink { member, ms, round_trip_ms } => {
+            TimelineEvent::SlowLink { member, ms, round_trip_ms } => {
                 open.push(slow(member, at_ms - ms, until_ms, round_trip_ms))
             }
-            Event::SlowLinkEnded { member, ms, round_trip_ms } => {
+            TimelineEvent::SlowLinkEnded { member, ms, round_trip_ms } => {
                 open.retain(|it| it.peer != Some(member));
                 ended.push(slow(member, at_ms - ms, *at_ms, round_trip_ms));
             }
-            Event::Started(_) => ended.extend(open.drain(..).map(|it| Trouble { until_ms: last_ms, ..it })),
+            TimelineEvent::Started(_) => {
+                ended.extend(open.drain(..).map(|it| Trouble { until_ms: last_ms, ..it }))
+            }
             _ => {}
         }
         last_ms = *at_ms;
@@ -40,7 +44,7 @@ pub fn measured(timeline: &Timeline, until_ms: i64) -> Vec<Trouble> {
 pub fn links(mut measured: Vec<Trouble>, of_members: &[Trouble]) -> Vec<Trouble> {
     measured.retain(|slow| {
         !of_members.iter().any(|it| {
-            matches!(it.cause, Cause::Paused | Cause::Overload)
+            matches!(it.cause, TroubleCause::Paused | TroubleCause::Overload)
                 && slow.other_end(it.member).is_some()
                 && 2 * it.lasts_ms() >= slow.round_trip_ms
                 && it.overlaps(slow.from_ms, slow.until_ms.min(slow.from_ms + DELAY_MS_MAX))
@@ -76,7 +80,7 @@ pub fn with_silences(
         let delays =
             silences.extract_if(.., |it| is_on_link(it) && it.lasts_ms() <= link.round_trip_ms + spread_ms);
         let first_ms = delays.map(|it| it.from_ms).min();
-        silences.iter_mut().filter(|it| is_on_link(it)).for_each(|it| it.cause = Cause::Network);
+        silences.iter_mut().filter(|it| is_on_link(it)).for_each(|it| it.cause = TroubleCause::Network);
         // A silence shows the beginning more exactly than the probes do.
         if let Some(first_ms) = first_ms.filter(|at_ms| *at_ms < link.from_ms + DELAY_MS_MAX / 2) {
             link.from_ms = first_ms.min(link.until_ms);
@@ -97,8 +101,9 @@ pub fn suspected_ms(incident: &Incident, silences: &[Trouble], of_members: &[Tro
                 && beginning.contains(&it.from_ms)
                 && it.until_ms > short.until_ms + spread_ms
         };
-        let is_hidden =
-            |it: &Trouble| it.cause == Cause::Unreachable && (it.from_ms - short.from_ms).abs() <= spread_ms;
+        let is_hidden = |it: &Trouble| {
+            it.cause == TroubleCause::Unreachable && (it.from_ms - short.from_ms).abs() <= spread_ms
+        };
         silences.iter().any(is_response) || of_members.iter().any(is_hidden)
     };
     let short = silences.iter().filter(|it| it.lasts_ms() <= DELAY_MS_MAX + spread_ms(incident, it.from_ms));

@@ -1,9 +1,9 @@
 //! Why a lease has outlived its TTL.
 
 use super::leader::leaderships;
-use super::{Answer, Holder};
+use super::{HolderEvidence, WhyAnswer};
 use crate::incident::Incident;
-use crate::trouble::Cause;
+use crate::trouble::TroubleCause;
 use crate::words::{duration, time};
 
 /// A leader looks for expired leases twice a second, and must commit their end.
@@ -28,9 +28,15 @@ pub(super) fn prolonged_since_ms(
     chain.get(2..)?.last().copied()
 }
 
-impl Answer {
+impl WhyAnswer {
     /// Reports the changes of the leader between the last renewal of a lease and its expiry, if they have delayed it.
-    pub(super) fn report_delay(&mut self, incident: &Incident, holder: &Holder, ended_ms: i64, ttl_ms: i64) {
+    pub(super) fn report_delay(
+        &mut self,
+        incident: &Incident,
+        holder: &HolderEvidence,
+        ended_ms: i64,
+        ttl_ms: i64,
+    ) {
         let renewed_ms = holder.renewed_ms;
         let delay_ms = ended_ms - renewed_ms - ttl_ms;
         let starts = leaderships(incident).into_iter().map(|it| it.from_ms);
@@ -56,7 +62,7 @@ impl Answer {
              again, and an election timeout more.",
             duration(delay_ms)
         ));
-        if self.causes == [Cause::SilentHolder] {
+        if self.causes == [TroubleCause::SilentHolder] {
             self.advise(
                 "`holdfastctl why leader` explains the last election. No TTL ends a lease while elections follow each \
                  other faster; `etcdctl lease revoke` frees the lock of a holder that you know to be dead.",

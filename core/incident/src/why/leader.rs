@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::gaps::{begin_ms, gaps, unknown_voters};
 use super::outage::{Outage, is_absence};
 use super::remedy::{ONE_AT_A_TIME, remedy};
-use super::{Answer, Subject, What, downed};
-use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, is_about_certificate};
+use super::{Subject, What, WhyAnswer, downed};
+use crate::event::{CampaignReason, HandOverReason, Id, TimelineEntry, TimelineEvent, is_about_certificate};
 use crate::forced::{self, ForcedStart, without_forks};
 use crate::incident::Incident;
-use crate::trouble::{self, Cause, ONGOING, Trouble};
+use crate::trouble::{self, ONGOING, Trouble, TroubleCause};
 use crate::words::{date_and_time, duration, hand_over, printable, time};
 
 const REMOVED: &str = "It was removed from the cluster.";
@@ -56,18 +56,21 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
     let mut left: BTreeMap<u64, BTreeMap<Id, Departure>> = BTreeMap::new();
     for timeline in &incident.timelines {
         let mut followed = None;
-        for Entry { at_ms, event } in &timeline.entries {
+        for TimelineEntry { at_ms, event } in &timeline.entries {
             if matches!(
                 event,
-                Event::Leader { .. } | Event::Started(_) | Event::Stopped { .. } | Event::Removed
+                TimelineEvent::Leader { .. }
+                    | TimelineEvent::Started(_)
+                    | TimelineEvent::Stopped { .. }
+                    | TimelineEvent::Removed
             ) && let Some(term) = followed.take()
             {
-                let by_own_end = !matches!(event, Event::Leader { .. });
+                let by_own_end = !matches!(event, TimelineEvent::Leader { .. });
                 left.entry(term)
                     .or_default()
                     .insert(timeline.member, Departure { at_ms: *at_ms, by_own_end });
             }
-            if let Event::Leader { term, leader: Some(member) } = *event {
+            if let TimelineEvent::Leader { term, leader: Some(member) } = *event {
                 let new = Leadership { member, term, from_ms: *at_ms, until_ms: ONGOING, end: End::Seen };
                 let known = by_term.entry(term).or_insert(new);
                 known.from_ms = known.from_ms.min(*at_ms);
@@ -122,7 +125,7 @@ pub fn voters(incident: &Incident, at_ms: i64) -> BTreeSet<Id> {
 }
 
 /// Explains the latest loss of a leader up to `before_ms`.
-pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
+pub fn leader(incident: &Incident, before_ms: i64) -> WhyAnswer {
     let incident = &*without_forks(incident);
     let all = leaderships(incident);
     let span = incident.since_ms..=before_ms.min(ONGOING - 1);
@@ -132,7 +135,7 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     let lost = all[index];
     let next = all.get(index + 1);
     let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
-    let mut answer = Answer::default();
+    let mut answer = WhyAnswer::default();
     // Followers wait for up to two timeouts. A leader checks its quorum once in each, and an election may be repeated.
     let from_ms = lost.until_ms - 3 * election_ms;
     let troubles = trouble::find(incident, from_ms.max(lost.from_ms), lost.until_ms);
@@ -164,7 +167,7 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
         if outage.is_some() {
             answer.advise_on_outage();
         }
-        let own = (cause == Cause::Shutdown && blamed.is_empty()).then_some(lost.member);
+        let own = (cause == TroubleCause::Shutdown && blamed.is_empty()).then_some(lost.member);
         answer.report_restart_loops(incident, downed(&blamed).chain(own), lost.until_ms);
     }
     if answer.causes.iter().all(|cause| cause.is_network())
@@ -201,7 +204,7 @@ fn outage(
     let own = blamed.iter().rfind(|it| it.member == lost.member && is_absence(it))?;
     let next_ms = next.map_or(incident.until_ms, |next| next.from_ms);
     let follows_again = |it: &Trouble| {
-        let follows = Event::Leader { term: lost.term, leader: Some(lost.member) };
+        let follows = TimelineEvent::Leader { term: lost.term, leader: Some(lost.member) };
         incident.entries().any(|(member, entry)| {
             member == it.member && entry.at_ms >= it.until_ms && entry.event == follows
         })
@@ -246,7 +249,7 @@ fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_m
     }
 
     incident.entries().find_map(|(own, entry)| {
-        let Event::Disconnected { member, why } = &entry.event else { return None };
+        let TimelineEvent::Disconnected { member, why } = &entry.event else { return None };
         let is_of_link = |it: &Trouble| {
             it.other_end(own) == Some(*member) && it.overlaps(entry.at_ms, entry.at_ms + election_ms)
         };
@@ -264,23 +267,25 @@ fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_m
 }
 
 /// The answer if no timeline shows a loss. `latest`: the last leadership before the time of the question.
-fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> Answer {
+fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> WhyAnswer {
     let gaps = gaps(incident, incident.since_ms, false);
     let begin = begin_ms(incident)
         .map(|at_ms| format!(" The timelines reach back only to {}.", date_and_time(at_ms)));
     let Some(&Leadership { member, term, from_ms, until_ms, .. }) = latest else {
-        return Answer {
+        return WhyAnswer {
             gaps,
-            ..Answer::plain(format!("No member has recorded a leader.{}", begin.unwrap_or_default()))
+            ..WhyAnswer::plain(format!("No member has recorded a leader.{}", begin.unwrap_or_default()))
         };
     };
     let name = incident.names().of(member);
     let since = date_and_time(from_ms);
     let still_follows = |timeline: &crate::Timeline| {
-        let last =
-            timeline.entries.iter().rfind(|it| matches!(it.event, Event::Leader { .. } | Event::Started(_)));
+        let last = timeline
+            .entries
+            .iter()
+            .rfind(|it| matches!(it.event, TimelineEvent::Leader { .. } | TimelineEvent::Started(_)));
         timeline.clock_ahead_ms.is_some()
-            && last.is_some_and(|it| it.event == Event::Leader { term, leader: Some(member) })
+            && last.is_some_and(|it| it.event == TimelineEvent::Leader { term, leader: Some(member) })
     };
     let sentence = match (begin, incident.timelines.iter().any(still_follows)) {
         (None, true) => format!("No leader was lost. {name} has led since {since}."),
@@ -292,7 +297,7 @@ fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> Answer {
             begin.unwrap_or_default()
         ),
     };
-    Answer { gaps, ..Answer::plain(sentence) }
+    WhyAnswer { gaps, ..WhyAnswer::plain(sentence) }
 }
 
 /// The sentence about the end of a leadership, which is only as certain as the timelines are.
@@ -348,7 +353,7 @@ fn succession(
 
 /// When a follower has first found the port of its leader closed, up to `until_ms`.
 fn seen_to_end_ms(incident: &Incident, lost: Leadership, until_ms: i64) -> Option<i64> {
-    first_evidence_ms(incident, lost, &Event::LeaderEnded { member: lost.member }, until_ms)
+    first_evidence_ms(incident, lost, &TimelineEvent::LeaderEnded { member: lost.member }, until_ms)
 }
 
 /// Whether the process that has led has itself seen a later term.
@@ -356,8 +361,8 @@ fn has_survived(incident: &Incident, lost: Leadership) -> bool {
     let entries = incident.timeline(lost.member).into_iter().flat_map(|timeline| &timeline.entries);
     let later = entries.filter(|entry| entry.at_ms > lost.from_ms).map(|entry| &entry.event);
     later
-        .take_while(|event| !matches!(event, Event::Started(_)))
-        .any(|event| matches!(event, Event::Leader { term, .. } if *term > lost.term))
+        .take_while(|event| !matches!(event, TimelineEvent::Started(_)))
+        .any(|event| matches!(event, TimelineEvent::Leader { term, .. } if *term > lost.term))
 }
 
 /// Whether the others have dropped a leader from their members when its leadership ended.
@@ -367,7 +372,12 @@ fn was_removed(incident: &Incident, lost: Leadership) -> bool {
         && !voters(incident, lost.until_ms + 2 * heartbeat_ms).contains(&lost.member)
 }
 
-fn first_evidence_ms(incident: &Incident, lost: Leadership, event: &Event, until_ms: i64) -> Option<i64> {
+fn first_evidence_ms(
+    incident: &Incident,
+    lost: Leadership,
+    event: &TimelineEvent,
+    until_ms: i64,
+) -> Option<i64> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let span = lost.from_ms.max(lost.until_ms - election_ms)..=until_ms;
     let evidence = incident.entries().filter(|(_, entry)| entry.event == *event);
@@ -381,7 +391,7 @@ fn explain(
     lost: Leadership,
     troubles: &[Trouble],
     notable_ms: i64,
-    answer: &mut Answer,
+    answer: &mut WhyAnswer,
 ) -> Vec<Trouble> {
     let is_notable = |it: &&Trouble| it.cause.is_down() || it.gap_ms() >= notable_ms;
     let is_own = |it: &&Trouble| it.member == lost.member && it.peer.is_none();
@@ -396,7 +406,7 @@ fn explain(
         let is_survived = |it: &&Trouble| is_seen_to_end && it.until_ms < lost.until_ms;
         let notable = troubles.iter().filter(is_notable).filter(|it| !is_survived(it));
         let mut without_quorum =
-            lost_quorum(incident, lost, notable.clone().filter(|it| it.cause != Cause::SlowNetwork));
+            lost_quorum(incident, lost, notable.clone().filter(|it| it.cause != TroubleCause::SlowNetwork));
         // A cluster may live with slow links for a long time, so they are the cause only if nothing else is.
         if without_quorum.is_empty() && blamed.is_empty() {
             without_quorum = lost_quorum(incident, lost, notable);
@@ -419,9 +429,9 @@ fn explain(
     }
     answer.blame(incident, lost.member, &blamed);
 
-    let disconnection = Event::LeaderDisconnected { member: lost.member };
+    let disconnection = TimelineEvent::LeaderDisconnected { member: lost.member };
     if answer.causes.is_empty() && was_removed(incident, lost) {
-        answer.causes.push(Cause::Removed);
+        answer.causes.push(TroubleCause::Removed);
         answer.sentences.push(REMOVED.to_owned());
     } else if answer.causes.is_empty() && is_seen_to_end && has_survived(incident, lost) {
         answer
@@ -444,28 +454,28 @@ fn explain(
 }
 
 /// The cause, if the leader has given up its leadership itself.
-fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
+fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, String)> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
-    let is_recent = |entry: &&Entry| {
+    let is_recent = |entry: &&TimelineEntry| {
         // A member that shuts down waits for its successors for two election timeouts.
-        let is_shutdown = matches!(entry.event, Event::HandedOver { reason: HandOverReason::Shutdown, .. });
+        let is_shutdown =
+            matches!(entry.event, TimelineEvent::HandedOver { reason: HandOverReason::Shutdown, .. });
         let election_count = if is_shutdown { 3 } else { 2 };
         (entry.at_ms - lost.until_ms).abs() <= election_count * election_ms
     };
     let mut entries = incident.timeline(lost.member)?.entries.iter().filter(is_recent);
 
     // The successors of earlier handovers have not taken over.
-    let is_handover =
-        |entry: &&Entry| matches!(entry.event, Event::HandedOver { term, .. } if term == lost.term);
+    let is_handover = |entry: &&TimelineEntry| matches!(entry.event, TimelineEvent::HandedOver { term, .. } if term == lost.term);
     let last_handover = entries.clone().rfind(is_handover);
     let next = leaderships(incident).into_iter().find(|next| next.term > lost.term);
 
     entries.find_map(|entry| match entry.event {
-        Event::HandedOver { to, reason, .. } if Some(entry) == last_handover => {
+        TimelineEvent::HandedOver { to, reason, .. } if Some(entry) == last_handover => {
             let cause = match reason {
-                HandOverReason::Request => Cause::Transfer,
-                HandOverReason::Shutdown => Cause::Shutdown,
-                HandOverReason::StalledDisk | HandOverReason::SlowDisk => Cause::StalledDisk,
+                HandOverReason::Request => TroubleCause::Transfer,
+                HandOverReason::Shutdown => TroubleCause::Shutdown,
+                HandOverReason::StalledDisk | HandOverReason::SlowDisk => TroubleCause::StalledDisk,
             };
 
             let successor = incident.names().of(to).to_string();
@@ -481,7 +491,7 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
             };
             Some((cause, sentence))
         }
-        Event::Removed => Some((Cause::Removed, REMOVED.to_owned())),
+        TimelineEvent::Removed => Some((TroubleCause::Removed, REMOVED.to_owned())),
         _ => None,
     })
 }
@@ -490,7 +500,7 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
 fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadership) -> bool {
     let entries = incident.timeline(next.member).into_iter().flat_map(|timeline| &timeline.entries);
     let mut reasons = entries.filter_map(|entry| match entry.event {
-        Event::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
+        TimelineEvent::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
         _ => None,
     });
     reasons.next_back() == Some(CampaignReason::Timeout)
@@ -498,7 +508,7 @@ fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadershi
 
 /// The member to which a leader without a timeline has handed over.
 fn asked_to_lead(incident: &Incident, lost: Leadership) -> Option<Id> {
-    let campaign = Event::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
+    let campaign = TimelineEvent::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
     let found = incident.entries().find(|(_, entry)| entry.event == campaign);
     found.map(|(member, _)| member).filter(|_| !trouble::is_known(incident, lost.member, lost.until_ms))
 }
@@ -519,7 +529,12 @@ fn lost_quorum<'a>(
     if voters.len() - absent.len() > voters.len() / 2 { Vec::new() } else { troubles }
 }
 
-fn leader_remedy(incident: &Incident, cause: Cause, blamed: &[Trouble], election_ms: i64) -> Option<String> {
+fn leader_remedy(
+    incident: &Incident,
+    cause: TroubleCause,
+    blamed: &[Trouble],
+    election_ms: i64,
+) -> Option<String> {
     let check = remedy(incident, cause, blamed)?;
     let longest_ms = blamed.iter().map(Trouble::gap_ms).max().unwrap_or(ONGOING);
     // A longer timeout also delays the recovery from each real failure, so it is advice only for short troubles.
@@ -527,7 +542,7 @@ fn leader_remedy(incident: &Incident, cause: Cause, blamed: &[Trouble], election
     if !(election_ms + 1..=5 * election_ms).contains(&longest_ms)
         || blamed.iter().any(|it| it.cause.is_down())
         || cause.is_down()
-        || cause == Cause::Network
+        || cause == TroubleCause::Network
     {
         return Some(check);
     }
@@ -547,14 +562,21 @@ mod tests {
 
     /// Member 1 hands over to member 2, which has these campaigns, and leads soon after.
     fn answer_after(campaigns: &[CampaignReason]) -> String {
-        let leads = |term, member| Event::Leader { term, leader: Some(member) };
-        let handover = Event::HandedOver { term: 2, to: 2, reason: HandOverReason::Shutdown };
-        let of_old =
-            vec![Entry::new(1000, leads(2, 1)), Entry::new(9000, handover), Entry::new(9200, leads(3, 2))];
+        let leads = |term, member| TimelineEvent::Leader { term, leader: Some(member) };
+        let handover = TimelineEvent::HandedOver { term: 2, to: 2, reason: HandOverReason::Shutdown };
+        let of_old = vec![
+            TimelineEntry::new(1000, leads(2, 1)),
+            TimelineEntry::new(9000, handover),
+            TimelineEntry::new(9200, leads(3, 2)),
+        ];
 
-        let mut of_new = vec![Entry::new(1000, leads(2, 1))];
-        of_new.extend(campaigns.iter().map(|&reason| Entry::new(9100, Event::Campaign { term: 3, reason })));
-        of_new.push(Entry::new(9200, leads(3, 2)));
+        let mut of_new = vec![TimelineEntry::new(1000, leads(2, 1))];
+        of_new.extend(
+            campaigns
+                .iter()
+                .map(|&reason| TimelineEntry::new(9100, TimelineEvent::Campaign { term: 3, reason })),
+        );
+        of_new.push(TimelineEntry::new(9200, leads(3, 2)));
 
         let timeline = |member, entries| Timeline { member, clock_ahead_ms: Some(0), entries };
         let timelines = vec![timeline(1, of_old), timeline(2, of_new)];

@@ -8,12 +8,12 @@ use super::gaps::{gaps, unknown_voters};
 use super::leader::leaderships;
 use super::outage::Outage;
 use super::remedy::remedy;
-use super::{Answer, Subject, What, downed};
-use crate::event::{Event, Id, LeaseEnd, Renewals};
+use super::{Subject, What, WhyAnswer, downed};
+use crate::event::{Id, LeaseEnd, Renewals, TimelineEvent};
 use crate::forced::without_forks;
 use crate::go_client::{renewal_interval_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
-use crate::trouble::{self, Cause, ONGOING, Trouble};
+use crate::trouble::{self, ONGOING, Trouble, TroubleCause};
 use crate::words::{self, date_and_time, duration, time};
 
 /// A part of a TTL, in percent.
@@ -35,7 +35,7 @@ const EXPIRY_DELAY_ELECTIONS: i64 = 3;
 
 /// What the members together have seen of the holder of a lease.
 #[derive(Clone, Debug)]
-pub struct Holder {
+pub struct HolderEvidence {
     /// The member through which it has last renewed the lease, or tried to.
     pub member: Id,
     /// The last renewal, or the grant.
@@ -59,12 +59,12 @@ pub struct Holder {
 pub fn latest_expiry(incident: &Incident) -> Option<i64> {
     let incident = &*without_forks(incident);
     let renewed = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        Event::Renewals(seen) if seen.is_renewed => Some(seen.lease),
+        TimelineEvent::Renewals(seen) if seen.is_renewed => Some(seen.lease),
         _ => None,
     });
     let renewed: BTreeSet<i64> = renewed.collect();
     let expiries = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        Event::LeaseEnded(end) if end.has_expired && entry.at_ms >= incident.since_ms => Some(end),
+        TimelineEvent::LeaseEnded(end) if end.has_expired && entry.at_ms >= incident.since_ms => Some(end),
         _ => None,
     });
     expiries
@@ -76,7 +76,7 @@ pub fn latest_expiry(incident: &Incident) -> Option<i64> {
 pub fn ended_leases(incident: &Incident) -> Vec<LeaseEnd> {
     let incident = without_forks(incident);
     let ends = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        Event::LeaseEnded(end) => Some(end.clone()),
+        TimelineEvent::LeaseEnded(end) => Some(end.clone()),
         _ => None,
     });
     let mut ends: Vec<LeaseEnd> = ends.collect();
@@ -88,18 +88,18 @@ pub fn ended_leases(incident: &Incident) -> Vec<LeaseEnd> {
 /// The ends of a lease that members have recorded, each with its time.
 fn ends(incident: &Incident, id: i64) -> impl Iterator<Item = (i64, &LeaseEnd)> + Clone {
     incident.entries().filter_map(move |(_, entry)| match &entry.event {
-        Event::LeaseEnded(end) if end.lease == id => Some((entry.at_ms, end)),
+        TimelineEvent::LeaseEnded(end) if end.lease == id => Some((entry.at_ms, end)),
         _ => None,
     })
 }
 
 /// Explains the latest end of a lease.
-pub fn lease(incident: &Incident, id: i64) -> Answer {
+pub fn lease(incident: &Incident, id: i64) -> WhyAnswer {
     lease_end(incident, id, u64::MAX)
 }
 
 /// Explains the latest end of a lease up to a log entry. Clients that choose their ids grant the same one again.
-pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
+pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> WhyAnswer {
     let incident = &*without_forks(incident);
     let name = words::lease(id);
     // A member that lags applies the end later than it happened.
@@ -113,9 +113,9 @@ pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
         } else {
             "the timelines do not have its end, but they are incomplete"
         };
-        return Answer {
+        return WhyAnswer {
             gaps,
-            ..Answer::plain(format!("It is unknown what became of lease {name}: {reason}."))
+            ..WhyAnswer::plain(format!("It is unknown what became of lease {name}: {reason}."))
         };
     };
     let how = if end.has_expired { "expired" } else { "was revoked by a client" };
@@ -124,7 +124,7 @@ pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
         _ => format!("That deleted {} at revision {}.", words::keys(end), end.revision),
     };
     let ttl_ms = end.ttl_s * 1000;
-    let mut answer = Answer::plain(format!(
+    let mut answer = WhyAnswer::plain(format!(
         "Lease {name}, with a TTL of {}, {how} at {}.",
         duration(ttl_ms),
         date_and_time(ended_ms)
@@ -132,7 +132,7 @@ pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
     answer.sentences.push(deleted);
     let what = |holder| What::Lease { id, ttl_s: end.ttl_s, holder };
     if !end.has_expired {
-        answer.causes.push(Cause::Revoked);
+        answer.causes.push(TroubleCause::Revoked);
         return answer.about(
             incident,
             Subject { at_ms: ended_ms, from_ms: ended_ms, until_ms: ended_ms, what: what(None) },
@@ -180,7 +180,7 @@ impl Expiry<'_> {
     }
 
     /// `None`: no member has seen the holder.
-    fn holder(&self) -> Option<Holder> {
+    fn holder(&self) -> Option<HolderEvidence> {
         let Expiry { incident, end, .. } = *self;
         let all_ends = || ends(incident, end.lease);
         // The id may have been granted before.
@@ -193,7 +193,7 @@ impl Expiry<'_> {
         };
         let seen: Vec<(Id, i64, &Renewals)> = (incident.entries())
             .filter_map(|(member, entry)| match &entry.event {
-                Event::Renewals(seen) if seen.lease == end.lease && entry.at_ms > since_ms => {
+                TimelineEvent::Renewals(seen) if seen.lease == end.lease && entry.at_ms > since_ms => {
                     (!is_of_later_grant(entry.at_ms, seen)).then_some((member, entry.at_ms, seen))
                 }
                 _ => None,
@@ -221,7 +221,7 @@ impl Expiry<'_> {
         let member =
             tried.filter(|(at_ms, _)| *at_ms <= self.ended_ms).map_or(renewed_by, |(_, member)| member);
         let own = || seen.iter().filter(|(seen_by, ..)| *seen_by == renewed_by).map(|(.., seen)| *seen);
-        Some(Holder {
+        Some(HolderEvidence {
             member,
             renewed_ms,
             is_exact,
@@ -235,7 +235,7 @@ impl Expiry<'_> {
     }
 
     /// Whether the lease has lasted so long that the holder must have renewed it later, at a leader without a timeline.
-    fn is_outdated(&self, holder: &Holder) -> bool {
+    fn is_outdated(&self, holder: &HolderEvidence) -> bool {
         let leaders = leaderships(self.incident);
         let Some(last) = leaders.iter().rfind(|it| it.from_ms <= self.ended_ms) else { return false };
         // A new leader adds an election timeout to each TTL.
@@ -246,7 +246,7 @@ impl Expiry<'_> {
 
     /// A member that wakes up still performs the renewal that has waited for it. If the holder has sent no other, and
     /// has had to wait for most of a TTL, it had given up.
-    fn without_stale_renewal(&self, holder: Holder) -> Holder {
+    fn without_stale_renewal(&self, holder: HolderEvidence) -> HolderEvidence {
         let recovery_ms = 3 * self.election_ms;
         let patience_ms = self.ttl_ms - renewal_interval_ms(self.end.ttl_s);
         let troubles = trouble::find(self.incident, holder.renewed_ms - recovery_ms, holder.renewed_ms);
@@ -256,7 +256,7 @@ impl Expiry<'_> {
             is_own && is_over && !it.cause.is_down() && it.gap_ms() >= patience_ms
         };
         match troubles.iter().find(has_kept_it) {
-            Some(trouble) if holder.is_renewed && holder.is_exact => Holder {
+            Some(trouble) if holder.is_renewed && holder.is_exact => HolderEvidence {
                 renewed_ms: (trouble.from_ms - renewal_interval_ms(self.end.ttl_s)).max(1),
                 is_exact: false,
                 tried_ms: None,
@@ -269,7 +269,7 @@ impl Expiry<'_> {
 
     /// Restarts of leaders prolong a lease, and also erase its renewals. If several have kept it up to its end, and
     /// none was long enough to hinder the holder, the last renewal is taken to be the earliest possible one.
-    fn with_earliest_renewal(&self, holder: Holder) -> Holder {
+    fn with_earliest_renewal(&self, holder: HolderEvidence) -> HolderEvidence {
         if holder.is_exact || holder.stale_ms.is_some() {
             return holder;
         }
@@ -285,7 +285,7 @@ impl Expiry<'_> {
         if hindered_ms >= self.ms(LONGEST_INTERVAL) || troubles.iter().any(|it| !it.is_start_known) {
             return holder;
         }
-        Holder { renewed_ms, is_exact: true, is_earliest: true, ..holder }
+        HolderEvidence { renewed_ms, is_exact: true, is_earliest: true, ..holder }
     }
 
     /// The voters whose entries are missing between a time and the expiry.
@@ -294,7 +294,7 @@ impl Expiry<'_> {
     }
 
     /// Adds the cause to the answer, and returns the troubles that it consists of.
-    fn explain(&self, holder: &Holder, answer: &mut Answer) -> Vec<Trouble> {
+    fn explain(&self, holder: &HolderEvidence, answer: &mut WhyAnswer) -> Vec<Trouble> {
         let names = self.incident.names();
         let member = names.of(holder.member);
         let unknown = self.unknown_since(holder.renewed_ms);
@@ -332,7 +332,7 @@ impl Expiry<'_> {
         if let Some(cause) = answer.causes.first().copied() {
             answer.remedy = remedy(self.incident, cause, &blamed);
             answer.report_restart_loops(self.incident, downed(&blamed), self.ended_ms);
-            if cause != Cause::Forced {
+            if cause != TroubleCause::Forced {
                 let until_ms = outage.map(|outage| outage.end).or(unseen.map(|_| blamed[0].until_ms));
                 answer.advise_holder(self.incident, holder.member, &blamed, until_ms);
             }
@@ -363,7 +363,7 @@ impl Expiry<'_> {
     }
 
     /// `is_complete`: no entries are missing since then.
-    fn last_renewal(&self, holder: &Holder, is_complete: bool) -> String {
+    fn last_renewal(&self, holder: &HolderEvidence, is_complete: bool) -> String {
         let member = self.incident.names().of(holder.member);
         let client = &holder.client;
         if let Some(stale_ms) = holder.stale_ms {
@@ -389,7 +389,7 @@ impl Expiry<'_> {
     }
 
     /// The latest end of a majority that nobody was left to see, if the holder has not renewed its lease since.
-    fn unseen_outage(&self, holder: &Holder) -> Option<Outage> {
+    fn unseen_outage(&self, holder: &HolderEvidence) -> Option<Outage> {
         let from_ms = holder
             .renewed_ms
             .max(self.ended_ms - 2 * (self.ttl_ms + EXPIRY_DELAY_ELECTIONS * self.election_ms));
@@ -400,7 +400,7 @@ impl Expiry<'_> {
     }
 
     /// The time without a leader that has left the holder no chance to renew within its TTL, if there was one.
-    fn outage(&self, holder: &Holder) -> Option<Range<i64>> {
+    fn outage(&self, holder: &HolderEvidence) -> Option<Range<i64>> {
         // A leader notices within two election timeouts that it has lost its majority.
         let notice_ms = 2 * self.election_ms;
         let leaves_no_chance = |gap: &Range<i64>| {
@@ -428,7 +428,7 @@ impl Expiry<'_> {
 
     /// The troubles that have kept the holder's renewals from a leader. `tried_ms`: one has arrived in time, and
     /// failed.
-    fn obstacles(&self, holder: &Holder, tried_ms: Option<i64>) -> Obstacles {
+    fn obstacles(&self, holder: &HolderEvidence, tried_ms: Option<i64>) -> Obstacles {
         let leaders = leaderships(self.incident);
         let has_led = |member: Id| {
             leaders.iter().any(|it| {
@@ -443,7 +443,7 @@ impl Expiry<'_> {
             None => it.member == holder.member,
         };
         let (slow, own): (Vec<&Trouble>, Vec<&Trouble>) =
-            in_span().filter(concerns_member).partition(|it| it.cause == Cause::SlowNetwork);
+            in_span().filter(concerns_member).partition(|it| it.cause == TroubleCause::SlowNetwork);
         // A holder that has had a turn before or after a series, and has not used it, was not kept from renewing by it.
         let last_turn_ms = holder.renewed_ms + self.ms(LONGEST_INTERVAL) + self.ms(TOLERANCE);
         // The holder gives up after a TTL, even if a new leader has prolonged its lease.
@@ -488,7 +488,7 @@ impl Expiry<'_> {
     }
 
     /// `from_ms`: the earliest time at which the last renewal can have been.
-    fn explain_without_holder(&self, from_ms: i64, answer: &mut Answer) -> Vec<Trouble> {
+    fn explain_without_holder(&self, from_ms: i64, answer: &mut WhyAnswer) -> Vec<Trouble> {
         let unknown = self.unknown_since(from_ms);
         if !unknown.is_empty() {
             answer.admit_no_cause(self.incident, unknown);
@@ -510,8 +510,8 @@ impl Expiry<'_> {
     }
 
     /// `silence`: the last renewal, and the attempt after the end of the lease.
-    fn blame_holder(&self, silence: Option<(i64, i64)>, answer: &mut Answer) {
-        answer.causes.push(Cause::SilentHolder);
+    fn blame_holder(&self, silence: Option<(i64, i64)>, answer: &mut WhyAnswer) {
+        answer.causes.push(TroubleCause::SilentHolder);
         let silent =
             "No further renewal reached any member in time, although the cluster could have served it";
         let Some((renewed_ms, late_ms)) = silence else {

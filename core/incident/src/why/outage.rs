@@ -2,18 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::Answer;
+use super::WhyAnswer;
 use super::leader::voters;
 use crate::event::Id;
 use crate::incident::Incident;
-use crate::trouble::{Cause, Trouble};
+use crate::trouble::{Trouble, TroubleCause};
 
 const SHARED_CAUSE: &str =
     "Look for what these members share, such as a host, a power supply or a deployment.";
 
 /// Whether it shows that a process did not run. A member without a timeline may only have been cut off.
 pub fn is_absence(trouble: &Trouble) -> bool {
-    matches!(trouble.cause, Cause::Killed | Cause::Failed | Cause::Shutdown | Cause::Paused)
+    matches!(
+        trouble.cause,
+        TroubleCause::Killed | TroubleCause::Failed | TroubleCause::Shutdown | TroubleCause::Paused
+    )
 }
 
 /// The absences of several voters, without which no majority is left.
@@ -34,7 +37,7 @@ impl Outage {
     }
 
     pub fn sentence(&self, incident: &Incident) -> String {
-        let paused_count = self.troubles.iter().filter(|it| it.cause == Cause::Paused).count();
+        let paused_count = self.troubles.iter().filter(|it| it.cause == TroubleCause::Paused).count();
         let state = match paused_count {
             0 => "down",
             _ if paused_count == self.troubles.len() => "paused",
@@ -48,7 +51,7 @@ impl Outage {
     }
 }
 
-impl Answer {
+impl WhyAnswer {
     pub(super) fn advise_on_outage(&mut self) {
         self.advise(SHARED_CAUSE);
     }

@@ -1,11 +1,11 @@
 //! What an operator can do about a cause. No remedy asks to remove data, or to stop a member that a majority needs.
 
-use super::Answer;
+use super::WhyAnswer;
 use super::gaps::former_members;
-use crate::event::{Event, Id};
+use crate::event::{Id, TimelineEvent};
 use crate::go_client::{reconnection_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
-use crate::trouble::{Cause, ONGOING, Trouble};
+use crate::trouble::{ONGOING, Trouble, TroubleCause};
 use crate::words::time;
 
 /// Follows each remedy that needs a restart.
@@ -23,35 +23,39 @@ const LOOP_RESTARTS_MIN: usize = 3;
 const LOOP_MS: i64 = 900_000;
 
 /// What to check after the troubles with this main cause. `None`: it was intended, or nothing can be done.
-pub fn remedy(incident: &Incident, cause: Cause, blamed: &[Trouble]) -> Option<String> {
+pub fn remedy(incident: &Incident, cause: TroubleCause, blamed: &[Trouble]) -> Option<String> {
     let text = match cause {
-        Cause::Partition | Cause::Network => {
+        TroubleCause::Partition | TroubleCause::Network => {
             "Check the network between these members at that time. A delay of some seconds can look like a loss."
         }
-        Cause::OneWayLoss => "Check firewalls, routes and congestion in that direction.",
-        Cause::SlowNetwork => "Check the network between these members for congestion at that time.",
-        Cause::StalledDisk => {
+        TroubleCause::OneWayLoss => "Check firewalls, routes and congestion in that direction.",
+        TroubleCause::SlowNetwork => "Check the network between these members for congestion at that time.",
+        TroubleCause::StalledDisk => {
             "Check whether the disk was full, failing or busy with other programs. \
              Delete nothing in the data directory."
         }
-        Cause::Paused => {
+        TroubleCause::Paused => {
             "Check whether the machine was frozen, migrated or swapping, \
              or whether a CPU limit or SIGSTOP held the process."
         }
-        Cause::Overload => {
+        TroubleCause::Overload => {
             "Find the requests with `holdfastctl journal` and `holdfastctl top`, \
              and check whether the member has enough CPU."
         }
-        Cause::Killed => {
+        TroubleCause::Killed => {
             "Check the system's log for the out-of-memory killer, a failed liveness probe or a restart of the machine."
         }
-        Cause::Failed => "The log of the member has the error and its remedy.",
-        Cause::Forced | Cause::Restored => {
+        TroubleCause::Failed => "The log of the member has the error and its remedy.",
+        TroubleCause::Forced | TroubleCause::Restored => {
             "Let clients use only one of the two clusters. Save a snapshot of each before you stop a member, since \
              each may have writes that the other lacks. `holdfastctl why split` lists them."
         }
-        Cause::Unreachable => return for_missing_timeline(incident, blamed).map(str::to_owned),
-        Cause::Shutdown | Cause::Transfer | Cause::Removed | Cause::SilentHolder | Cause::Revoked => {
+        TroubleCause::Unreachable => return for_missing_timeline(incident, blamed).map(str::to_owned),
+        TroubleCause::Shutdown
+        | TroubleCause::Transfer
+        | TroubleCause::Removed
+        | TroubleCause::SilentHolder
+        | TroubleCause::Revoked => {
             return None;
         }
     };
@@ -59,7 +63,7 @@ pub fn remedy(incident: &Incident, cause: Cause, blamed: &[Trouble]) -> Option<S
 }
 
 fn for_missing_timeline(incident: &Incident, blamed: &[Trouble]) -> Option<&'static str> {
-    let silent = || blamed.iter().filter(|it| it.cause == Cause::Unreachable);
+    let silent = || blamed.iter().filter(|it| it.cause == TroubleCause::Unreachable);
     if silent().any(|it| former_members(incident, it.from_ms).contains(&it.member)) {
         // After a forced start, the former members could form a second cluster.
         return Some(
@@ -80,7 +84,7 @@ fn for_missing_timeline(incident: &Incident, blamed: &[Trouble]) -> Option<&'sta
     })
 }
 
-impl Answer {
+impl WhyAnswer {
     /// Adds a sentence to the remedy.
     pub(super) fn advise(&mut self, sentence: &str) {
         self.remedy =
@@ -100,7 +104,7 @@ impl Answer {
         let has_ended = own().any(|it| it.cause.is_down());
         let from_ms = blamed.iter().map(|it| it.from_ms).min().unwrap_or_default();
         if outage_until_ms.is_none() && incident.members_at(from_ms).len() > 1 {
-            if own().any(|it| matches!(it.cause, Cause::Paused | Cause::Overload)) {
+            if own().any(|it| matches!(it.cause, TroubleCause::Paused | TroubleCause::Overload)) {
                 self.advise(STAYS);
             } else if has_ended && blamed.iter().all(|it| it.member == member && it.cause.is_down()) {
                 self.advise(SWITCHES);
@@ -134,7 +138,8 @@ impl Answer {
         for timeline in
             incident.timelines.iter().filter(|it| members.clone().any(|member| member == it.member))
         {
-            let starts = timeline.entries.iter().filter(|entry| matches!(entry.event, Event::Started(_)));
+            let starts =
+                timeline.entries.iter().filter(|entry| matches!(entry.event, TimelineEvent::Started(_)));
             let restarts: Vec<i64> =
                 starts.skip(1).map(|it| it.at_ms).filter(|it| (it - at_ms).abs() <= LOOP_MS).collect();
             if let [first_ms, .., last_ms] = restarts[..]

@@ -2,22 +2,23 @@
 
 use super::leader::leaderships;
 use super::remedy::remedy;
-use super::{Answer, Subject, What};
+use super::{Subject, What, WhyAnswer};
 use crate::event::Id;
 use crate::forced::{self, without_forks};
 use crate::incident::Incident;
-use crate::trouble::{self, Cause};
+use crate::trouble::{self, TroubleCause};
 use crate::words::date_and_time;
 
 /// The evidence covers this many election timeouts before and after the start of the second cluster.
 const CONTEXT_ELECTIONS: i64 = 3;
 
 /// Explains a split brain. `None`: the timelines show no second cluster next to one that has a leader.
-pub fn split(incident: &Incident) -> Option<Answer> {
+pub fn split(incident: &Incident) -> Option<WhyAnswer> {
     let forced = forced::starts(incident).into_iter().filter(|start| start.is_fork);
-    let forced = forced.map(|start| (start.at_ms, start.member, Cause::Forced));
-    let restored =
-        forced::restores(incident).into_iter().map(|start| (start.at_ms, start.member, Cause::Restored));
+    let forced = forced.map(|start| (start.at_ms, start.member, TroubleCause::Forced));
+    let restored = forced::restores(incident)
+        .into_iter()
+        .map(|start| (start.at_ms, start.member, TroubleCause::Restored));
     let mut starts: Vec<_> = forced.chain(restored).collect();
     starts.sort();
     let (at_ms, _, cause) = *starts.first()?;
@@ -34,8 +35,9 @@ pub fn split(incident: &Incident) -> Option<Answer> {
     let names = incident.names();
     let left = names.list(members.iter().copied());
     let stayed = original.members_at(at_ms - 1).iter().map(|peer| peer.id).filter(|id| !has_left(*id));
-    let how = if cause == Cause::Forced { "with --force-new-cluster" } else { "from a restored backup" };
-    let mut answer = Answer::plain(format!(
+    let how =
+        if cause == TroubleCause::Forced { "with --force-new-cluster" } else { "from a restored backup" };
+    let mut answer = WhyAnswer::plain(format!(
         "This is a split brain: the members have formed two clusters since {}.",
         date_and_time(at_ms)
     ));

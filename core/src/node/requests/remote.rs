@@ -9,7 +9,7 @@ use crate::node::{ClusterView, Turn, View};
 use crate::peer::{Caller, PeerMessage, PeerRequest, PeerResponse};
 use crate::raft::Consensus;
 use crate::read::{Query, Question, Read, ReadResult};
-use crate::request::{Identity, Response};
+use crate::request::{Response, UserIdentity};
 use crate::state::State;
 use crate::status::Status;
 
@@ -49,7 +49,7 @@ impl Requests {
 
     /// Computes the hash of the data at a revision, or at the newest one if it is 0. This needs no permission.
     pub fn hash_data(&mut self, turn: &Turn<'_>, caller: Caller, revision: i64) {
-        let identity = Some(Identity { user: ROOT.to_owned(), auth_revision: None });
+        let identity = Some(UserIdentity { user: ROOT.to_owned(), auth_revision: None });
         let query = Query::DataHash { revision };
         self.reads.local(Read { caller, query, identity, deadline: turn.deadline });
     }

@@ -11,13 +11,13 @@ use tokio_rustls::server::TlsStream;
 use tracing::{debug, warn};
 
 use super::alert::with_go_text;
-use super::certificate::{Certificate, Names};
+use super::certificate::{Certificate, CertificateNames};
 use super::error::TlsSetupError;
 use super::refusal::run_handshake;
 use super::reload::Reloaded;
 use super::remote_address::check_address;
 use super::rustls::{Error, ServerConfig};
-use super::settings::{Settings, quoted};
+use super::settings::{TlsSettings, quoted};
 use super::stream::{Remote, Socket};
 use super::{config, rustls};
 
@@ -48,7 +48,7 @@ pub enum PortRole {
 /// Accepts the connections of one port.
 #[derive(Debug)]
 pub struct Acceptor {
-    settings: Settings,
+    settings: TlsSettings,
     role: PortRole,
     config: Reloaded<Arc<ServerConfig>>,
 }
@@ -68,7 +68,7 @@ struct HandshakeError {
 
 impl Acceptor {
     /// Errors: the settings contradict each other, or a file cannot be read or used.
-    pub fn new(settings: Settings, role: PortRole) -> Result<Acceptor, TlsSetupError> {
+    pub fn new(settings: TlsSettings, role: PortRole) -> Result<Acceptor, TlsSetupError> {
         settings.check()?;
         let files = [&settings.cert_file, &settings.key_file, &settings.trusted_ca_file, &settings.crl_file];
         let config = Reloaded::new(&files.map(String::as_str));
@@ -89,7 +89,7 @@ impl Acceptor {
             return None;
         }
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        presented.and_then(Names::of).map(|names| names.common_name)
+        presented.and_then(CertificateNames::of).map(|names| names.common_name)
     }
 
     /// Returns whether a new connection begins with TLS. Errors: it was closed, or no byte arrived before the timeout.
@@ -191,7 +191,7 @@ impl Acceptor {
             }
             None => warn!("remote-addr" = remote, "server-name" = server_name, error = why, "{message}"),
             Some(certificate) => {
-                let Names { dns_names, ip_addresses, .. } = certificate.names();
+                let CertificateNames { dns_names, ip_addresses, .. } = certificate.names();
                 let ips: Vec<String> = ip_addresses.iter().map(ToString::to_string).collect();
                 warn!(
                     "remote-addr" = remote,

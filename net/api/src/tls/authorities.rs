@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::certificate::{Certificate, Time};
 use super::error::{TlsFileFault, TlsSetupError};
 use super::files;
-use super::path::{Purpose, Search};
-use super::refusal::Refusal;
+use super::path::{CertificatePurpose, Search};
+use super::refusal::CertificateRefusal;
 use super::rustls::DistinguishedName;
 use super::rustls::pki_types::{CertificateDer, UnixTime};
 
@@ -48,9 +48,9 @@ impl Authorities {
         &self,
         certificate: &Certificate,
         intermediates: &[Certificate],
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         now: UnixTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CertificateRefusal> {
         let now = Time(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
         Search { roots: &self.0, intermediates, purpose, now }.find(certificate)
     }

@@ -5,8 +5,8 @@
 use std::net::IpAddr;
 
 use extensions::Extensions;
-use reader::{INTEGER, Reader, constructed, is_negative, primitive};
-pub use subject::Subject;
+use reader::{DerReader, INTEGER, constructed, is_negative, primitive};
+pub use subject::DistinguishedName;
 use thiserror::Error;
 pub use time::Time;
 
@@ -27,10 +27,10 @@ pub struct Certificate {
     /// Versions 1 and 2 cannot have extensions. `openssl x509 -req` creates version 1 by default.
     pub(super) is_version_3: bool,
     serial_number: Vec<u8>,
-    issuer: Subject,
+    issuer: DistinguishedName,
     not_before: Time,
     not_after: Time,
-    subject: Subject,
+    subject: DistinguishedName,
     key: PublicKey,
     pub(super) extensions: Extensions,
     /// The part of `der` that the issuer has signed.
@@ -61,16 +61,16 @@ pub enum ParseError {
 
 /// The names in a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Names {
+pub struct CertificateNames {
     /// Empty if the certificate has none.
     pub common_name: String,
     pub dns_names: Vec<String>,
     pub ip_addresses: Vec<IpAddr>,
 }
 
-impl Names {
+impl CertificateNames {
     /// `None`: the certificate cannot be parsed.
-    pub fn of(der: &CertificateDer<'_>) -> Option<Names> {
+    pub fn of(der: &CertificateDer<'_>) -> Option<CertificateNames> {
         Certificate::read(der).ok().map(|certificate| certificate.names())
     }
 }
@@ -79,7 +79,7 @@ impl Certificate {
     pub fn read(der: &CertificateDer<'_>) -> Result<Certificate, ParseError> {
         use ParseError::Malformed;
         let (signed, mut algorithm, signature) = split(der).ok_or(Malformed("certificate"))?;
-        let mut fields = Reader(signed).sequence().ok_or(Malformed("tbs certificate"))?;
+        let mut fields = DerReader(signed).sequence().ok_or(Malformed("tbs certificate"))?;
         let version = read_version(&mut fields).ok_or(Malformed("version"))?;
         let serial_number = fields.integer(INTEGER).ok_or(Malformed("serial number"))?;
         if is_negative(serial_number) {
@@ -89,10 +89,10 @@ impl Certificate {
             return Err(ParseError::DifferentAlgorithms);
         }
         let algorithm = algorithm.identifier().ok_or(Malformed("signature algorithm identifier"))?;
-        let issuer = Subject::read(&mut fields).ok_or(Malformed("issuer"))?;
+        let issuer = DistinguishedName::read(&mut fields).ok_or(Malformed("issuer"))?;
         let validity = fields.sequence().and_then(|mut it| Time::read(&mut it).zip(Time::read(&mut it)));
         let (not_before, not_after) = validity.ok_or(Malformed("validity"))?;
-        let subject = Subject::read(&mut fields).ok_or(Malformed("subject"))?;
+        let subject = DistinguishedName::read(&mut fields).ok_or(Malformed("subject"))?;
         let key = PublicKey::read(fields.whole().ok_or(Malformed("public key"))?)?;
         let extensions = find_extensions(fields, version).ok_or(Malformed("extensions"))?;
         Ok(Certificate {
@@ -115,11 +115,11 @@ impl Certificate {
         &self.der
     }
 
-    pub fn subject(&self) -> &Subject {
+    pub fn subject(&self) -> &DistinguishedName {
         &self.subject
     }
 
-    pub fn issuer(&self) -> &Subject {
+    pub fn issuer(&self) -> &DistinguishedName {
         &self.issuer
     }
 
@@ -141,9 +141,9 @@ impl Certificate {
     }
 
     /// An IPv4 address in the form of IPv6 is returned as IPv4, since Go treats the two as equal.
-    pub fn names(&self) -> Names {
+    pub fn names(&self) -> CertificateNames {
         let alternatives = self.extensions.alternative_names.clone().unwrap_or_default();
-        Names {
+        CertificateNames {
             common_name: self.subject.common_name().to_owned(),
             dns_names: alternatives.dns_names,
             ip_addresses: alternatives.ip_addresses.iter().map(IpAddr::to_canonical).collect(),
@@ -157,26 +157,26 @@ impl Certificate {
 }
 
 /// Returns the signed part of a certificate, the algorithm of its signature, and the signature.
-fn split(der: &[u8]) -> Option<(&[u8], Reader<'_>, &[u8])> {
-    let mut input = Reader(der);
+fn split(der: &[u8]) -> Option<(&[u8], DerReader<'_>, &[u8])> {
+    let mut input = DerReader(der);
     let mut parts = input.sequence().filter(|_| input.is_empty())?;
-    Some((parts.whole()?, Reader(parts.whole()?), parts.bytes_of_bits()?))
+    Some((parts.whole()?, DerReader(parts.whole()?), parts.bytes_of_bits()?))
 }
 
 /// Returns 1, 2 or 3. The encoding counts from 0.
-fn read_version(fields: &mut Reader<'_>) -> Option<i64> {
+fn read_version(fields: &mut DerReader<'_>) -> Option<i64> {
     let encoded =
         fields.optional(constructed(0), |fields, tag| fields.nested(tag)?.i64(INTEGER))?.unwrap_or(0);
     (0..3).contains(&encoded).then(|| encoded + 1)
 }
 
 /// Skips the unique identifiers, which follow the key. `Some(None)`: the certificate has no extensions.
-fn find_extensions(mut fields: Reader<'_>, version: i64) -> Option<Option<Reader<'_>>> {
+fn find_extensions(mut fields: DerReader<'_>, version: i64) -> Option<Option<DerReader<'_>>> {
     if version >= 2 {
-        fields.optional(primitive(1), Reader::contents)?;
-        fields.optional(primitive(2), Reader::contents)?;
+        fields.optional(primitive(1), DerReader::contents)?;
+        fields.optional(primitive(2), DerReader::contents)?;
     }
-    if version == 3 { fields.optional(constructed(3), Reader::nested) } else { Some(None) }
+    if version == 3 { fields.optional(constructed(3), DerReader::nested) } else { Some(None) }
 }
 
 /// Formats a number in hexadecimal, with two digits for each byte and without leading zero bytes.

@@ -12,16 +12,16 @@ use super::rustls::crypto::CryptoProvider;
 use super::rustls::server::NoServerSessionStorage;
 use super::rustls::version::{TLS12, TLS13};
 use super::rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
-use super::settings::{Settings, Version};
-use super::verify::{Allowed, Clients, Servers, Unchecked};
+use super::settings::{TlsSettings, TlsVersion};
+use super::verify::{Allowed, ClientVerifier, ServerVerifier, Unchecked};
 
 /// The configuration of a server. Errors: the name of a file that cannot be read or used, and why.
-pub fn server(settings: &Settings) -> Result<Arc<ServerConfig>, TlsSetupError> {
+pub fn server(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsSetupError> {
     let builder = ServerConfig::builder_with_provider(Arc::new(provider(settings)))
         .with_protocol_versions(&versions(settings))
         .map_err(|_| TlsSetupError::NoCipherSuite(settings.cipher_suites.clone()))?;
     let builder = if settings.requires_client_certificates() {
-        let clients = Clients::new(trusted(settings)?, allowed(settings)?);
+        let clients = ClientVerifier::new(trusted(settings)?, allowed(settings)?);
         builder.with_client_cert_verifier(Arc::new(clients))
     } else {
         builder.with_no_client_auth()
@@ -38,14 +38,14 @@ pub fn server(settings: &Settings) -> Result<Arc<ServerConfig>, TlsSetupError> {
 }
 
 /// The configuration of a client. Errors: the name of a file that cannot be read or used, and why.
-pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, TlsSetupError> {
+pub fn client(settings: &TlsSettings) -> Result<Arc<ClientConfig>, TlsSetupError> {
     let builder = ClientConfig::builder_with_provider(Arc::new(provider(settings)))
         .with_protocol_versions(&versions(settings))
         .map_err(|_| TlsSetupError::NoCipherSuite(settings.cipher_suites.clone()))?;
     let builder = if settings.is_self_signed {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Unchecked))
     } else {
-        let servers = Servers::new(trusted(settings)?, allowed(settings)?);
+        let servers = ServerVerifier::new(trusted(settings)?, allowed(settings)?);
         builder.dangerous().with_custom_certificate_verifier(Arc::new(servers))
     };
     let config = if settings.has_certificate() {
@@ -57,14 +57,14 @@ pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, TlsSetupError> {
     Ok(Arc::new(config))
 }
 
-fn trusted(settings: &Settings) -> Result<Authorities, TlsSetupError> {
+fn trusted(settings: &TlsSettings) -> Result<Authorities, TlsSetupError> {
     match settings.trusted_ca_file.as_str() {
         "" => Ok(Authorities::of_system()),
         path => Authorities::read(path),
     }
 }
 
-fn allowed(settings: &Settings) -> Result<Allowed, TlsSetupError> {
+fn allowed(settings: &TlsSettings) -> Result<Allowed, TlsSetupError> {
     Ok(Allowed {
         common_names: settings.allowed_cns.clone(),
         hostnames: settings.allowed_hostnames.clone(),
@@ -76,7 +76,7 @@ fn allowed(settings: &Settings) -> Result<Allowed, TlsSetupError> {
 }
 
 /// As in Go, the list of cipher suites only concerns TLS 1.2. All suites of TLS 1.3 are always enabled.
-fn provider(settings: &Settings) -> CryptoProvider {
+fn provider(settings: &TlsSettings) -> CryptoProvider {
     let mut provider = default_provider();
     if !settings.cipher_suites.is_empty() {
         provider.cipher_suites.retain(|suite| {
@@ -94,8 +94,8 @@ fn has_name(name: &str, requested: &str) -> bool {
         || (requested.ends_with("CHACHA20_POLY1305") && name.strip_suffix("_SHA256") == Some(requested))
 }
 
-fn versions(settings: &Settings) -> Vec<&'static SupportedProtocolVersion> {
-    let all = [(Version::Tls13, &TLS13), (Version::Tls12, &TLS12)];
+fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
+    let all = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)];
     let requested = settings.version_min..=settings.version_max;
     all.into_iter().filter(|(version, _)| requested.contains(version)).map(|(_, version)| version).collect()
 }

@@ -12,27 +12,27 @@ use super::refusal::with_explained_errors;
 use super::reload::Reloaded;
 use super::rustls::ClientConfig;
 use super::rustls::pki_types::ServerName;
-use super::settings::Settings;
+use super::settings::TlsSettings;
 use super::stream::Socket;
 
-/// Opens TLS connections with the certificate and the trusted authorities in `Settings`.
+/// Opens TLS connections with the certificate and the trusted authorities in `TlsSettings`.
 #[derive(Debug)]
-pub struct Connector {
-    settings: Settings,
+pub struct TlsDialer {
+    settings: TlsSettings,
     config: Reloaded<Arc<ClientConfig>>,
 }
 
-impl Connector {
+impl TlsDialer {
     /// Reads the files in `settings` at once. The authorities of the system are read with the first connection.
     /// Errors: the settings contradict each other, or a file cannot be read or used.
-    pub fn new(settings: Settings) -> Result<Connector, TlsSetupError> {
+    pub fn new(settings: TlsSettings) -> Result<TlsDialer, TlsSetupError> {
         if settings.has_certificate() {
             settings.check()?;
         }
         let (cert_file, key_file) = settings.client_files();
         let files = [cert_file, key_file, &settings.trusted_ca_file, &settings.crl_file];
         let has_files = files.iter().any(|file| !file.is_empty());
-        let connector = Connector { config: Reloaded::new(&files), settings };
+        let connector = TlsDialer { config: Reloaded::new(&files), settings };
         if has_files {
             connector.config()?;
         }

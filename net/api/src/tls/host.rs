@@ -4,13 +4,13 @@
 
 use std::net::IpAddr;
 
-use super::certificate::Names;
-use super::refusal::Refusal;
+use super::certificate::CertificateNames;
+use super::refusal::CertificateRefusal;
 use crate::go::quote::printable;
 
 /// Checks that `host`, a name or an address, is one of the alternative names. The common name does not count.
-pub fn check_host(names: &Names, host: &str) -> Result<(), Refusal> {
-    let Names { common_name, dns_names, ip_addresses } = names;
+pub fn check_host(names: &CertificateNames, host: &str) -> Result<(), CertificateRefusal> {
+    let CertificateNames { common_name, dns_names, ip_addresses } = names;
     let without_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let address = without_brackets.parse::<IpAddr>().ok();
     let is_valid = match address {
@@ -22,15 +22,17 @@ pub fn check_host(names: &Names, host: &str) -> Result<(), Refusal> {
     }
     let addresses: Vec<String> = ip_addresses.iter().map(ToString::to_string).collect();
     let valid = if address.is_some() { &addresses } else { dns_names };
-    Err(Refusal::WrongHost(if dns_names.is_empty() && addresses.is_empty() && is_match(common_name, host) {
-        "x509: certificate relies on legacy Common Name field, use SANs instead".to_owned()
-    } else if !valid.is_empty() {
-        format!("x509: certificate is valid for {}, not {host}", printable(valid.join(", ").as_bytes()))
-    } else if address.is_some() {
-        format!("x509: cannot validate certificate for {host} because it doesn't contain any IP SANs")
-    } else {
-        format!("x509: certificate is not valid for any names, but wanted to match {host}")
-    }))
+    Err(CertificateRefusal::WrongHost(
+        if dns_names.is_empty() && addresses.is_empty() && is_match(common_name, host) {
+            "x509: certificate relies on legacy Common Name field, use SANs instead".to_owned()
+        } else if !valid.is_empty() {
+            format!("x509: certificate is valid for {}, not {host}", printable(valid.join(", ").as_bytes()))
+        } else if address.is_some() {
+            format!("x509: cannot validate certificate for {host} because it doesn't contain any IP SANs")
+        } else {
+            format!("x509: certificate is not valid for any names, but wanted to match {host}")
+        },
+    ))
 }
 
 /// A wildcard stands for the whole first label. It and a final dot of `host` are special only if `host` is well-formed.
@@ -55,7 +57,8 @@ mod tests {
 
     #[test]
     fn refusal_escapes_the_names_of_the_certificate() {
-        let names = Names { dns_names: vec!["a\n\x1b[2J".to_owned()], ..Names::default() };
+        let names =
+            CertificateNames { dns_names: vec!["a\n\x1b[2J".to_owned()], ..CertificateNames::default() };
         let refusal = check_host(&names, "b").expect_err("it has another name");
         assert_eq!(refusal.to_string(), r"x509: certificate is valid for a\n\x1b[2J, not b");
     }

@@ -4,7 +4,7 @@
 //! (CheckSignatureFrom), cert_pool.go (findPotentialParents).
 
 use super::certificate::{Certificate, Time};
-use super::refusal::{Candidate, Refusal};
+use super::refusal::{Candidate, CertificateRefusal};
 
 mod policies;
 
@@ -18,17 +18,17 @@ const SIGNATURE_CHECKS_MAX: usize = 100;
 
 /// The purpose for which a certificate is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum CertificatePurpose {
     Server,
     Client,
 }
 
-impl Purpose {
+impl CertificatePurpose {
     /// Returns whether a certificate may be used for this purpose. One that lists no purposes may be used for all.
     fn is_permitted_by(self, certificate: &Certificate) -> bool {
         let required = match self {
-            Purpose::Server => SERVER,
-            Purpose::Client => CLIENT,
+            CertificatePurpose::Server => SERVER,
+            CertificatePurpose::Client => CLIENT,
         };
         let purposes = &certificate.extensions.purposes;
         purposes.is_empty() || purposes.iter().any(|purpose| purpose == required || purpose == ANY_PURPOSE)
@@ -39,7 +39,7 @@ impl Purpose {
 pub struct Search<'a> {
     pub roots: &'a [Certificate],
     pub intermediates: &'a [Certificate],
-    pub purpose: Purpose,
+    pub purpose: CertificatePurpose,
     pub now: Time,
 }
 
@@ -52,13 +52,13 @@ struct Progress {
     /// An authority that has signed the certificate, but is not valid now or at this position.
     not_valid: Option<Candidate>,
     /// Why a path that reaches a root is not valid.
-    invalid_path: Option<Refusal>,
+    invalid_path: Option<CertificateRefusal>,
 }
 
 impl<'a> Search<'a> {
     /// Searches for a path from `certificate` to a root, unless it is one of the roots.
     /// Errors: there is no valid path; the error has the most specific reason.
-    pub fn find(&self, certificate: &'a Certificate) -> Result<(), Refusal> {
+    pub fn find(&self, certificate: &'a Certificate) -> Result<(), CertificateRefusal> {
         check_validity(certificate, self.now)?;
         if self.roots.iter().any(|root| root.der() == certificate.der()) {
             return self.check_path(&[certificate]);
@@ -69,9 +69,9 @@ impl<'a> Search<'a> {
         }
         Err(match progress {
             Progress { invalid_path: Some(refusal), .. } => refusal,
-            _ if progress.signature_checks > SIGNATURE_CHECKS_MAX => Refusal::TooManySignatures,
-            Progress { not_valid: Some(authority), .. } => Refusal::Authority(Box::new(authority)),
-            Progress { not_signer, .. } => Refusal::UnknownAuthority(not_signer.map(Box::new)),
+            _ if progress.signature_checks > SIGNATURE_CHECKS_MAX => CertificateRefusal::TooManySignatures,
+            Progress { not_valid: Some(authority), .. } => CertificateRefusal::Authority(Box::new(authority)),
+            Progress { not_signer, .. } => CertificateRefusal::UnknownAuthority(not_signer.map(Box::new)),
         })
     }
 
@@ -116,35 +116,36 @@ impl<'a> Search<'a> {
         authority: &Certificate,
         is_root: bool,
         intermediates: usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CertificateRefusal> {
         check_validity(authority, self.now)?;
         let constraints = authority.extensions.basic_constraints;
         if !is_root && constraints.is_none() {
-            return Err(Refusal::NotAnAuthority);
+            return Err(CertificateRefusal::NotAnAuthority);
         }
         if constraints.and_then(|it| it.intermediates_max).is_some_and(|max| intermediates as u64 > max) {
-            return Err(Refusal::TooManyIntermediates);
+            return Err(CertificateRefusal::TooManyIntermediates);
         }
         Ok(())
     }
 
     /// Checks what the authorities demand of all certificates under them. Shape of `path`: from the end entity to the
     /// root.
-    fn check_path(&self, path: &[&Certificate]) -> Result<(), Refusal> {
+    fn check_path(&self, path: &[&Certificate]) -> Result<(), CertificateRefusal> {
         if !self.purpose.is_permitted_by(path[0]) {
-            return Err(Refusal::WrongPurpose);
+            return Err(CertificateRefusal::WrongPurpose);
         }
         if !policies::are_valid(path) {
-            return Err(Refusal::InvalidPolicies);
+            return Err(CertificateRefusal::InvalidPolicies);
         }
         for (position, authority) in path.iter().enumerate().skip(1) {
-            let refused = |refusal| Refusal::Authority(Box::new(Candidate::new(authority, refusal)));
+            let refused =
+                |refusal| CertificateRefusal::Authority(Box::new(Candidate::new(authority, refusal)));
             if !self.purpose.is_permitted_by(authority) {
-                return Err(refused(Refusal::WrongPurpose));
+                return Err(refused(CertificateRefusal::WrongPurpose));
             }
             let Some(constraints) = &authority.extensions.name_constraints else { continue };
             for names in path[..position].iter().filter_map(|it| it.extensions.alternative_names.as_ref()) {
-                constraints.check(names).map_err(|why| refused(Refusal::NameNotAllowed(why)))?;
+                constraints.check(names).map_err(|why| refused(CertificateRefusal::NameNotAllowed(why)))?;
             }
         }
         Ok(())
@@ -174,26 +175,26 @@ fn is_same_authority(one: &Certificate, other: &Certificate) -> bool {
 }
 
 /// Errors: the certificate is not valid now, or has a critical extension that is not understood.
-fn check_validity(certificate: &Certificate, now: Time) -> Result<(), Refusal> {
+fn check_validity(certificate: &Certificate, now: Time) -> Result<(), CertificateRefusal> {
     if certificate.extensions.has_unhandled_critical {
-        return Err(Refusal::UnhandledExtension);
+        return Err(CertificateRefusal::UnhandledExtension);
     }
     let (start, end) = (certificate.not_before(), certificate.not_after());
     if now < start {
-        return Err(Refusal::NotYetValid { now, start });
+        return Err(CertificateRefusal::NotYetValid { now, start });
     }
     if now > end {
-        return Err(Refusal::Expired { now, end });
+        return Err(CertificateRefusal::Expired { now, end });
     }
     Ok(())
 }
 
 /// Checks that `issuer` may sign certificates and has signed `child`. Any certificate of version 1 may, since it cannot
 /// have the extension that marks authorities.
-fn check_signer(issuer: &Certificate, child: &Certificate) -> Result<(), Refusal> {
+fn check_signer(issuer: &Certificate, child: &Certificate) -> Result<(), CertificateRefusal> {
     let is_authority = issuer.extensions.basic_constraints.map_or(!issuer.is_version_3, |it| it.is_authority);
     if !is_authority || issuer.extensions.forbids_signing {
-        return Err(Refusal::MayNotSign);
+        return Err(CertificateRefusal::MayNotSign);
     }
     Ok(child.check_signature(issuer)?)
 }

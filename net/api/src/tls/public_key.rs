@@ -13,7 +13,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 use thiserror::Error;
 
 use super::certificate::ParseError;
-use super::certificate::reader::{INTEGER, Identifier, NULL, Reader, constructed, is_negative};
+use super::certificate::reader::{DerReader, INTEGER, Identifier, NULL, constructed, is_negative};
 
 /// The sizes of RSA keys whose signatures are verified. The maximum is that of Go's crypto/tls.
 pub const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
@@ -107,7 +107,7 @@ macro_rules! with_curve {
 impl PublicKey {
     /// Reads a `SubjectPublicKeyInfo`, as in a certificate or a PEM block `PUBLIC KEY`.
     pub fn read(der: &[u8]) -> Result<PublicKey, ParseError> {
-        let fields = Reader(der).sequence().and_then(|mut it| it.identifier().zip(it.bytes_of_bits()));
+        let fields = DerReader(der).sequence().and_then(|mut it| it.identifier().zip(it.bytes_of_bits()));
         let (Identifier { oid, parameters }, key) = fields.ok_or(ParseError::Malformed("public key"))?;
         match oid.as_str() {
             "1.2.840.113549.1.1.1" => {
@@ -221,7 +221,7 @@ impl Algorithm {
 }
 
 impl Hash {
-    fn read(reader: &mut Reader<'_>) -> Option<Hash> {
+    fn read(reader: &mut DerReader<'_>) -> Option<Hash> {
         let identifier =
             reader.identifier().filter(|it| it.parameters.is_empty() || it.parameters == NULL)?;
         match identifier.oid.as_str() {
@@ -245,10 +245,10 @@ impl Hash {
 /// the digest.
 fn pss_hash(parameters: &[u8]) -> Option<Hash> {
     const MGF1: &str = "1.2.840.113549.1.1.8";
-    let mut fields = Reader(parameters).sequence()?;
+    let mut fields = DerReader(parameters).sequence()?;
     let hash = Hash::read(&mut fields.nested(constructed(0))?)?;
     let mask = fields.nested(constructed(1))?.identifier().filter(|mask| mask.oid == MGF1)?;
-    let mask_hash = Hash::read(&mut Reader(mask.parameters))?;
+    let mask_hash = Hash::read(&mut DerReader(mask.parameters))?;
     let salt_bytes = usize::try_from(fields.nested(constructed(2))?.i64(INTEGER)?).ok()?;
     let trailer =
         fields.optional(constructed(3), |fields, tag| fields.nested(tag)?.i64(INTEGER))?.unwrap_or(1);
@@ -256,7 +256,7 @@ fn pss_hash(parameters: &[u8]) -> Option<Hash> {
 }
 
 fn read_rsa(key: &[u8]) -> Option<PublicKey> {
-    let mut fields = Reader(key).sequence()?;
+    let mut fields = DerReader(key).sequence()?;
     let modulus = fields.integer(INTEGER).filter(|modulus| !is_negative(modulus))?;
     let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus).to_vec();
     let exponent = fields.i64(INTEGER)?;
@@ -265,7 +265,7 @@ fn read_rsa(key: &[u8]) -> Option<PublicKey> {
 
 fn read_ecdsa(parameters: &[u8], point: &[u8]) -> Result<PublicKey, ParseError> {
     const UNCOMPRESSED: u8 = 4;
-    let oid = Reader(parameters).oid().ok_or(ParseError::Malformed("ECDSA parameters"))?;
+    let oid = DerReader(parameters).oid().ok_or(ParseError::Malformed("ECDSA parameters"))?;
     let curve = match oid.as_str() {
         "1.3.132.0.33" => Curve::P224,
         "1.2.840.10045.3.1.7" => Curve::P256,

@@ -16,7 +16,7 @@ use super::rustls::{self, CertificateError};
 /// Why a certificate is refused. The texts are those of Go, because users of etcd search for these.
 /// Source: Go crypto/x509/verify.go, x509.go.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub enum CertificateRefusal {
     #[error("x509: certificate has expired or is not yet valid: current time {now} is after {end}")]
     Expired { now: Time, end: Time },
     #[error("x509: certificate has expired or is not yet valid: current time {now} is before {start}")]
@@ -62,11 +62,11 @@ pub enum Refusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub name: String,
-    pub refusal: Refusal,
+    pub refusal: CertificateRefusal,
 }
 
 impl Candidate {
-    pub fn new(authority: &Certificate, refusal: Refusal) -> Candidate {
+    pub fn new(authority: &Certificate, refusal: CertificateRefusal) -> Candidate {
         let name = match authority.subject().common_name() {
             "" => authority.subject().to_string(),
             common_name => common_name.to_owned(),
@@ -87,14 +87,14 @@ fn hint(candidate: Option<&Candidate>) -> String {
 /// Converts a refusal to the error that determines the TLS alert: `certificate expired`, `unknown certificate
 /// authority`, or otherwise `bad certificate`.
 /// Source: Go crypto/tls/handshake_server.go (processCertsFromClient).
-impl From<&Refusal> for rustls::Error {
-    fn from(refusal: &Refusal) -> rustls::Error {
+impl From<&CertificateRefusal> for rustls::Error {
+    fn from(refusal: &CertificateRefusal) -> rustls::Error {
         match refusal {
-            Refusal::Expired { .. } => CertificateError::Expired,
-            Refusal::NotYetValid { .. } => CertificateError::NotValidYet,
-            Refusal::UnknownAuthority(_) => CertificateError::UnknownIssuer,
-            Refusal::Authority(candidate) => return rustls::Error::from(&candidate.refusal),
-            Refusal::WrongHost(_) => CertificateError::NotValidForName,
+            CertificateRefusal::Expired { .. } => CertificateError::Expired,
+            CertificateRefusal::NotYetValid { .. } => CertificateError::NotValidYet,
+            CertificateRefusal::UnknownAuthority(_) => CertificateError::UnknownIssuer,
+            CertificateRefusal::Authority(candidate) => return rustls::Error::from(&candidate.refusal),
+            CertificateRefusal::WrongHost(_) => CertificateError::NotValidForName,
             _ => CertificateError::BadEncoding,
         }
         .into()
@@ -106,7 +106,7 @@ impl From<&Refusal> for rustls::Error {
 pub struct RefusedCertificate {
     /// `None`: it cannot be parsed.
     pub certificate: Option<Arc<Certificate>>,
-    pub refusal: Refusal,
+    pub refusal: CertificateRefusal,
 }
 
 impl fmt::Display for RefusedCertificate {

@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-use super::certificate::Names;
+use super::certificate::CertificateNames;
 use super::settings::quoted;
 
 /// What a certificate lists instead of the address of the client. The texts are those of etcd.
@@ -21,8 +21,8 @@ pub enum AddressError {
 
 /// Checks that the address `remote` belongs to the names in a certificate. A certificate without host names and
 /// addresses may be used from any address. Host names are looked up, which may block.
-pub fn check_address(names: &Names, remote: IpAddr) -> Result<(), AddressError> {
-    let Names { dns_names, ip_addresses, .. } = names;
+pub fn check_address(names: &CertificateNames, remote: IpAddr) -> Result<(), AddressError> {
+    let CertificateNames { dns_names, ip_addresses, .. } = names;
     if (dns_names.is_empty() && ip_addresses.is_empty()) || ip_addresses.contains(&remote) {
         return Ok(());
     }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn certificate_must_contain_the_remote_address() {
-        let names = |dns: &[&str], ips: &[&str]| Names {
+        let names = |dns: &[&str], ips: &[&str]| CertificateNames {
             common_name: String::new(),
             dns_names: dns.iter().map(|name| (*name).to_owned()).collect(),
             ip_addresses: ips.iter().map(|ip| ip.parse().expect("the address is valid")).collect(),

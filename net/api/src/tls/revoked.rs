@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::certificate::reader::{INTEGER, Reader, SEQUENCE, constructed};
+use super::certificate::reader::{DerReader, INTEGER, SEQUENCE, constructed};
 use super::certificate::{Certificate, Time, hex};
 use super::error::{TlsFileFault, TlsSetupError};
 use super::files;
@@ -49,7 +49,7 @@ impl Revoked {
 /// Shape of the signed part of a list: version, algorithm, issuer, one or two dates, then entries and extensions, which
 /// may both be absent.
 fn serial_numbers(list: &[u8]) -> Option<Vec<String>> {
-    let mut input = Reader(list);
+    let mut input = DerReader(list);
     // A second list in the file would be ignored, and its certificates accepted.
     let mut fields = input.sequence().filter(|_| input.is_empty())?.sequence()?;
     fields.integer(INTEGER)?;
@@ -60,7 +60,7 @@ fn serial_numbers(list: &[u8]) -> Option<Vec<String>> {
     if Time::read(&mut after_next_update).is_some() {
         fields = after_next_update;
     }
-    let entries = fields.optional(SEQUENCE, Reader::nested)?.unwrap_or(Reader(&[]));
-    fields.optional(constructed(0), Reader::contents).filter(|_| fields.is_empty())?;
+    let entries = fields.optional(SEQUENCE, DerReader::nested)?.unwrap_or(DerReader(&[]));
+    fields.optional(constructed(0), DerReader::contents).filter(|_| fields.is_empty())?;
     entries.list(|entries| entries.sequence()?.integer(INTEGER).map(hex))
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A supported TLS version. Older ones are not supported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Version {
+pub enum TlsVersion {
     #[default]
     Tls12,
     Tls13,
@@ -14,7 +14,7 @@ pub enum Version {
 
 /// Values of the TLS flags. The path of a file is empty if its flag is not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct TlsSettings {
     pub cert_file: String,
     pub key_file: String,
     /// Used instead of `cert_file` for outgoing connections.
@@ -31,8 +31,8 @@ pub struct Settings {
     pub skip_client_san_verification: bool,
     /// Go's names of the enabled cipher suites. Empty: all supported ones are enabled.
     pub cipher_suites: Vec<String>,
-    pub version_min: Version,
-    pub version_max: Version,
+    pub version_min: TlsVersion,
+    pub version_max: TlsVersion,
     /// Whether the member has created the certificate itself (`--auto-tls`, `--peer-auto-tls`). No authority has signed
     /// it, so certificates are not verified.
     pub is_self_signed: bool,
@@ -55,9 +55,9 @@ pub enum SettingsConflict {
     TwoNameLists { cns: Vec<String>, hostnames: Vec<String> },
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for TlsSettings {
+    fn default() -> TlsSettings {
+        TlsSettings {
             cert_file: String::new(),
             key_file: String::new(),
             client_cert_file: String::new(),
@@ -69,14 +69,14 @@ impl Default for Settings {
             allowed_hostnames: Vec::new(),
             skip_client_san_verification: false,
             cipher_suites: Vec::new(),
-            version_min: Version::Tls12,
-            version_max: Version::Tls13,
+            version_min: TlsVersion::Tls12,
+            version_max: TlsVersion::Tls13,
             is_self_signed: false,
         }
     }
 }
 
-impl Settings {
+impl TlsSettings {
     /// Whether a certificate file or a key file is set.
     pub fn has_certificate(&self) -> bool {
         !self.cert_file.is_empty() || !self.key_file.is_empty()
@@ -121,9 +121,9 @@ impl Settings {
 }
 
 /// The format is that of etcd's log.
-impl fmt::Display for Settings {
+impl fmt::Display for TlsSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { cert_file, key_file, client_cert_file, client_key_file, .. } = self;
+        let TlsSettings { cert_file, key_file, client_cert_file, client_key_file, .. } = self;
         write!(
             f,
             "cert = {cert_file}, key = {key_file}, client-cert={client_cert_file}, client-key={client_key_file}, \
@@ -145,24 +145,24 @@ mod tests {
 
     #[test]
     fn incomplete_and_contradictory_settings_are_refused() {
-        let without_certificate = Settings { key_file: "k".into(), ..Settings::default() };
+        let without_certificate = TlsSettings { key_file: "k".into(), ..TlsSettings::default() };
         let text = "KeyFile and CertFile must both be present[key: k, cert: ]";
         assert_eq!(without_certificate.check().expect_err(text).to_string(), text);
-        let complete = Settings { cert_file: "c".into(), ..without_certificate };
+        let complete = TlsSettings { cert_file: "c".into(), ..without_certificate };
         assert_eq!(complete.check(), Ok(()));
-        let without_client_certificate = Settings { client_key_file: "ck".into(), ..complete.clone() };
+        let without_client_certificate = TlsSettings { client_key_file: "ck".into(), ..complete.clone() };
         let text = "ClientKeyFile and ClientCertFile must both be present or both absent: key: ck, cert: ]";
         assert_eq!(without_client_certificate.check().expect_err(text).to_string(), text);
         let both =
-            Settings { allowed_cns: vec!["a".into()], allowed_hostnames: vec!["b".into()], ..complete };
+            TlsSettings { allowed_cns: vec!["a".into()], allowed_hostnames: vec!["b".into()], ..complete };
         let text = "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[\"a\"], hostnames=[\"b\"])";
         assert_eq!(both.check().expect_err(text).to_string(), text);
     }
 
     #[test]
     fn trusted_authority_alone_requires_client_certificates() {
-        let settings = Settings { trusted_ca_file: "ca".into(), ..Settings::default() };
+        let settings = TlsSettings { trusted_ca_file: "ca".into(), ..TlsSettings::default() };
         assert!(settings.requires_client_certificates() && !settings.has_certificate());
-        assert!(!Settings::default().requires_client_certificates());
+        assert!(!TlsSettings::default().requires_client_certificates());
     }
 }

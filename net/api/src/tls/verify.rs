@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::authorities::{Authorities, distinct};
-use super::certificate::{Certificate, Names};
+use super::certificate::{Certificate, CertificateNames};
 use super::host::check_host;
-use super::path::Purpose;
+use super::path::CertificatePurpose;
 use super::public_key::{Algorithm, Hash, RSA_BITS};
-use super::refusal::{Refusal, RefusedCertificate, report};
+use super::refusal::{CertificateRefusal, RefusedCertificate, report};
 use super::revoked::Revoked;
 use super::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use super::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -15,7 +15,7 @@ use super::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use super::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme,
 };
-use super::settings::Version;
+use super::settings::TlsVersion;
 
 /// The schemes with which the other side may sign a handshake, the preferred one first. As in Go, a scheme of ECDSA
 /// only determines the hash, and the certificate the curve.
@@ -54,7 +54,8 @@ impl Trust {
         let check = || {
             certificate.key().check_supported()?;
             let intermediates = read_intermediates(intermediates)?;
-            let purpose = if host.is_some() { Purpose::Server } else { Purpose::Client };
+            let purpose =
+                if host.is_some() { CertificatePurpose::Server } else { CertificatePurpose::Client };
             self.authorities.check(&certificate, &intermediates, purpose, now)?;
             if let Some(host) = host {
                 check_host(&certificate.names(), &host.to_str())?;
@@ -69,9 +70,10 @@ impl Trust {
 
 /// Errors: a certificate is malformed or has too large a key, even if no path needs it.
 /// Source: Go crypto/tls/handshake_server.go (processCertsFromClient).
-fn read_intermediates(all: &[CertificateDer<'_>]) -> Result<Vec<Certificate>, Refusal> {
+fn read_intermediates(all: &[CertificateDer<'_>]) -> Result<Vec<Certificate>, CertificateRefusal> {
     let read = |(index, der)| {
-        let refused = |why: String| Refusal::Other(format!("certificate {} of the chain: {why}", index + 2));
+        let refused =
+            |why: String| CertificateRefusal::Other(format!("certificate {} of the chain: {why}", index + 2));
         let certificate = Certificate::read(der).map_err(|why| refused(why.to_string()))?;
         if certificate.key().rsa_bits().is_some_and(|bits| bits > *RSA_BITS.end()) {
             return Err(refused(format!("RSA key larger than {} bits", RSA_BITS.end())));
@@ -93,13 +95,17 @@ pub struct Allowed {
 }
 
 impl Allowed {
-    fn check(&self, certificate: &Certificate, intermediates: &[Certificate]) -> Result<(), Refusal> {
+    fn check(
+        &self,
+        certificate: &Certificate,
+        intermediates: &[Certificate],
+    ) -> Result<(), CertificateRefusal> {
         let Allowed { common_names, hostnames, revoked } = self;
         if let Some(revoked) = revoked {
             let mut presented = std::iter::once(certificate).chain(intermediates);
             if let Some(listed) = presented.find(|it| revoked.contains(it)) {
                 // The text is that of etcd.
-                return Err(Refusal::Other(format!(
+                return Err(CertificateRefusal::Other(format!(
                     "transport: certificate serial {} revoked",
                     listed.serial_number()
                 )));
@@ -109,7 +115,7 @@ impl Allowed {
             return Ok(());
         }
         let names = certificate.names();
-        let Names { common_name, dns_names, ip_addresses } = &names;
+        let CertificateNames { common_name, dns_names, ip_addresses } = &names;
         if common_names.contains(common_name) || hostnames.iter().any(|host| check_host(&names, host).is_ok())
         {
             return Ok(());
@@ -119,13 +125,13 @@ impl Allowed {
         } else {
             format!("its common name {common_name:?} is not allowed")
         };
-        Err(Refusal::Other(format!("client certificate authentication failed: {why}")))
+        Err(CertificateRefusal::Other(format!("client certificate authentication failed: {why}")))
     }
 }
 
 /// Checks the signature of a handshake with the key of a certificate.
 fn check_signature(
-    version: Version,
+    version: TlsVersion,
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
@@ -133,7 +139,8 @@ fn check_signature(
     let algorithm =
         SCHEMES.iter().find(|(scheme, _)| *scheme == signed.scheme).map(|(_, algorithm)| algorithm);
     // TLS 1.3 allows PKCS#1 only in certificates.
-    let algorithm = algorithm.filter(|it| version == Version::Tls12 || !matches!(it, Algorithm::RsaPkcs1(_)));
+    let algorithm =
+        algorithm.filter(|it| version == TlsVersion::Tls12 || !matches!(it, Algorithm::RsaPkcs1(_)));
     let algorithm = algorithm.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     let certificate = Certificate::read(certificate).map_err(|_| CertificateError::BadEncoding)?;
     match certificate.key().verify(algorithm, message, signed.signature()) {
@@ -155,7 +162,7 @@ macro_rules! check_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            check_signature(Version::Tls12, message, certificate, signed)
+            check_signature(TlsVersion::Tls12, message, certificate, signed)
         }
 
         fn verify_tls13_signature(
@@ -164,7 +171,7 @@ macro_rules! check_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            check_signature(Version::Tls13, message, certificate, signed)
+            check_signature(TlsVersion::Tls13, message, certificate, signed)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -175,15 +182,15 @@ macro_rules! check_signatures {
 
 /// Checks the certificates of servers.
 #[derive(Debug)]
-pub struct Servers(Trust);
+pub struct ServerVerifier(Trust);
 
-impl Servers {
-    pub fn new(authorities: Authorities, allowed: Allowed) -> Servers {
-        Servers(Trust { authorities, allowed })
+impl ServerVerifier {
+    pub fn new(authorities: Authorities, allowed: Allowed) -> ServerVerifier {
+        ServerVerifier(Trust { authorities, allowed })
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -202,16 +209,16 @@ impl ServerCertVerifier for Servers {
 /// Checks the certificates of clients, which must present one. The second field contains the names of the trusted
 /// authorities.
 #[derive(Debug)]
-pub struct Clients(Trust, Vec<DistinguishedName>);
+pub struct ClientVerifier(Trust, Vec<DistinguishedName>);
 
-impl Clients {
-    pub fn new(authorities: Authorities, allowed: Allowed) -> Clients {
+impl ClientVerifier {
+    pub fn new(authorities: Authorities, allowed: Allowed) -> ClientVerifier {
         let subjects = authorities.subjects();
-        Clients(Trust { authorities, allowed }, subjects)
+        ClientVerifier(Trust { authorities, allowed }, subjects)
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.1
     }

@@ -34,7 +34,7 @@ pub struct ResolvConf {
 /// The file with the settings cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("open {path}: {}", error_text(.source))]
-pub struct ReadError {
+pub struct ResolvConfError {
     path: String,
     source: io::Error,
 }
@@ -43,14 +43,14 @@ impl ResolvConf {
     /// The settings of the system, or of the file that `HOLDFAST_RESOLV_CONF` names.
     ///
     /// Errors: a file that exists and cannot be read, or that the variable names and is missing.
-    pub fn read() -> Result<ResolvConf, ReadError> {
+    pub fn read() -> Result<ResolvConf, ResolvConfError> {
         let named = std::env::var("HOLDFAST_RESOLV_CONF").ok();
         let path = named.as_deref().unwrap_or(SYSTEM_FILE);
         let mut text = match std::fs::read(path) {
             // Invalid bytes, such as those of a comment in Latin-1, spoil only their own word.
             Ok(bytes) => UTF_8.decode(&bytes).0.into_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => String::new(),
-            Err(source) => return Err(ReadError { path: path.to_owned(), source }),
+            Err(source) => return Err(ResolvConfError { path: path.to_owned(), source }),
         };
         // Both variables take precedence over the file, as in resolv.conf(5).
         for (variable, keyword) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {

@@ -18,7 +18,7 @@ use super::resolv_conf::ResolvConf;
 
 /// Why there are no records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum SrvFailure {
     /// The name servers report that there are none.
     NoSuchHost,
     /// There may be some, but no name server gave a complete response.
@@ -29,19 +29,19 @@ pub enum Failure {
 ///
 /// A failed query ends the search. The next name of the search list might have other records, which must not replace
 /// the missing ones.
-pub async fn look_up(conf: &ResolvConf, name: &str) -> Result<Vec<SRV>, Failure> {
+pub async fn look_up(conf: &ResolvConf, name: &str) -> Result<Vec<SRV>, SrvFailure> {
     for full_name in conf.full_names(name) {
         // As for the system, an invalid domain name does not exist.
         let Ok(full_name) = Name::from_ascii(&full_name) else { continue };
         match query_servers(conf, &full_name).await {
-            Err(Failure::NoSuchHost) => {}
+            Err(SrvFailure::NoSuchHost) => {}
             found => return found,
         }
     }
-    Err(Failure::NoSuchHost)
+    Err(SrvFailure::NoSuchHost)
 }
 
-async fn query_servers(conf: &ResolvConf, name: &Name) -> Result<Vec<SRV>, Failure> {
+async fn query_servers(conf: &ResolvConf, name: &Name) -> Result<Vec<SRV>, SrvFailure> {
     let mut servers = conf.servers.clone();
     if conf.rotates {
         let first = rand::random_range(0..servers.len());
@@ -52,19 +52,19 @@ async fn query_servers(conf: &ResolvConf, name: &Name) -> Result<Vec<SRV>, Failu
         for (host, port) in &servers {
             let found = match dial::look_up(host, port).await {
                 Ok(addresses) => query(conf, addresses[0], name).await,
-                Err(error) => Err(Failure::Unknown(error.to_string())),
+                Err(error) => Err(SrvFailure::Unknown(error.to_string())),
             };
             match found {
-                Err(Failure::Unknown(cause)) => why = format!("name server {host}: {cause}"),
+                Err(SrvFailure::Unknown(cause)) => why = format!("name server {host}: {cause}"),
                 found => return found,
             }
         }
     }
-    Err(Failure::Unknown(why))
+    Err(SrvFailure::Unknown(why))
 }
 
 /// Queries one server. If the response does not fit into a datagram, the query is repeated over TCP.
-async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec<SRV>, Failure> {
+async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec<SRV>, SrvFailure> {
     let query = Query::query(name.clone(), RecordType::SRV);
     let datagram =
         if conf.is_tcp_only { None } else { within_timeout(conf, query_over_udp(server, &query)).await? };
@@ -79,21 +79,23 @@ async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec
     });
     // The root as target means that there is no such service (RFC 2782).
     let records: Vec<SRV> = records.filter(|srv| !srv.target().is_root()).collect();
-    if records.is_empty() { Err(Failure::NoSuchHost) } else { Ok(records) }
+    if records.is_empty() { Err(SrvFailure::NoSuchHost) } else { Ok(records) }
 }
 
 async fn within_timeout<T>(
     conf: &ResolvConf,
     exchange: impl Future<Output = io::Result<T>>,
-) -> Result<T, Failure> {
+) -> Result<T, SrvFailure> {
     match tokio::time::timeout(conf.timeout, exchange).await {
-        Ok(result) => result.map_err(|error| Failure::Unknown(holdfast_api::go::system::error_text(&error))),
-        Err(_) => Err(Failure::Unknown("i/o timeout".to_owned())),
+        Ok(result) => {
+            result.map_err(|error| SrvFailure::Unknown(holdfast_api::go::system::error_text(&error)))
+        }
+        Err(_) => Err(SrvFailure::Unknown("i/o timeout".to_owned())),
     }
 }
 
 /// Errors: the response has neither all records, nor shows that there are none.
-fn check_response(response: &Message) -> Result<(), Failure> {
+fn check_response(response: &Message) -> Result<(), SrvFailure> {
     let has_authority = |kind| response.name_servers().iter().any(|record| record.record_type() == kind);
     // A server that does no recursion responds with other name servers, and without an SOA record.
     let is_referral =
@@ -104,7 +106,7 @@ fn check_response(response: &Message) -> Result<(), Failure> {
         ResponseCode::NoError | ResponseCode::NXDomain => return Ok(()),
         code => format!("server misbehaving ({code})"),
     };
-    Err(Failure::Unknown(why))
+    Err(SrvFailure::Unknown(why))
 }
 
 #[cfg(test)]

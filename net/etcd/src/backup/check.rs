@@ -9,7 +9,7 @@ use holdfast_core::mvcc::Record;
 use sha2::{Digest, Sha256};
 
 use super::HASH_BYTES;
-use super::read::{ReadError, Scope, Snapshot};
+use super::read::{Scope, Snapshot, SnapshotReadError};
 
 /// Stands for the version of a cluster that has not decided on one yet.
 const OLDEST_VERSION: ClusterVersion = ClusterVersion { major: 3, minor: 5 };
@@ -47,7 +47,7 @@ impl Checksum {
 #[derive(Debug, thiserror::Error)]
 pub enum ContentError {
     #[error(transparent)]
-    Read(#[from] ReadError),
+    Read(#[from] SnapshotReadError),
     #[error("{}", .0.0)]
     Restore(RestoreError),
 }

@@ -7,9 +7,9 @@ use std::collections::{HashMap, HashSet};
 use holdfast_core::status::Status;
 
 use super::bucket;
-use super::read::{ReadError, Snapshot, record_error};
+use super::read::{Snapshot, SnapshotReadError, record_error};
 use super::records::{self, RevisionKey};
-use crate::bolt::Source;
+use crate::bolt::BoltSource;
 
 /// The output of `etcdutl hashkv`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,13 +24,13 @@ pub struct HistoryHash {
 #[derive(Debug, thiserror::Error)]
 pub enum HashError {
     #[error(transparent)]
-    Read(#[from] ReadError),
+    Read(#[from] SnapshotReadError),
     /// The revision was compacted, or does not exist yet.
     #[error("{}", .0.text().trim_start_matches("etcdserver: "))]
     Revision(Status),
 }
 
-impl<S: Source + ?Sized> Snapshot<'_, S> {
+impl<S: BoltSource + ?Sized> Snapshot<'_, S> {
     /// Hashes the history up to `revision`; 0 means all of it.
     pub fn history_hash(&self, revision: i64) -> Result<HistoryHash, HashError> {
         let latest = self.backup().revision;
@@ -44,7 +44,7 @@ impl<S: Source + ?Sized> Snapshot<'_, S> {
         let revision = if revision == 0 { latest } else { revision };
         // The last change of each key. A compaction at this revision would keep these.
         let mut last: HashMap<Box<[u8]>, RevisionKey> = HashMap::new();
-        self.for_each_change::<ReadError>(&mut |at, bytes, value| {
+        self.for_each_change::<SnapshotReadError>(&mut |at, bytes, value| {
             if at.main <= revision {
                 let record =
                     records::read_history(at, value).ok_or_else(|| record_error(bucket::KEY, bytes))?;
@@ -55,7 +55,7 @@ impl<S: Source + ?Sized> Snapshot<'_, S> {
         let kept: HashSet<(i64, u32)> =
             last.into_values().filter(|at| !at.is_tombstone).map(|at| (at.main, at.sub)).collect();
         let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
-        self.for_each_change::<ReadError>(&mut |at, bytes, value| {
+        self.for_each_change::<SnapshotReadError>(&mut |at, bytes, value| {
             let is_compacted =
                 at.main <= compact_revision && !kept.is_empty() && !kept.contains(&(at.main, at.sub));
             // Some versions of etcd remove a tombstone at the compaction revision, others keep it.

@@ -9,12 +9,12 @@ use holdfast_core::mvcc::Record;
 
 use super::records::{self, RevisionKey};
 use super::{bucket, name};
-use crate::bolt::{BoltError, Db, Item, Source};
+use crate::bolt::{BoltError, BoltSource, Db, Item};
 use crate::is_position;
 
 /// The output of `snapshot status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Contents {
+pub struct SnapshotContents {
     /// CRC-32C over the names of buckets, the keys and the values, in file order.
     pub hash: u32,
     /// Revision of the last record.
@@ -51,7 +51,7 @@ pub(crate) enum Scope {
 
 /// Why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum ReadError {
+pub enum SnapshotReadError {
     /// The file is not a database, or it is damaged.
     #[error(transparent)]
     Database(#[from] BoltError),
@@ -67,24 +67,24 @@ pub enum ReadError {
 #[derive(Debug)]
 pub struct Snapshot<'a, S: ?Sized> {
     db: Db<'a, S>,
-    contents: Contents,
+    contents: SnapshotContents,
     backup: Backup,
     cluster: ClusterRecords,
 }
 
-impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
+impl<'a, S: BoltSource + ?Sized> Snapshot<'a, S> {
     /// Reads the whole file once. The history is checked, but not kept in memory.
-    pub fn read(source: &'a S) -> Result<Snapshot<'a, S>, ReadError> {
+    pub fn read(source: &'a S) -> Result<Snapshot<'a, S>, SnapshotReadError> {
         Snapshot::read_within(source, Scope::All)
     }
 
-    pub(crate) fn read_within(source: &'a S, scope: Scope) -> Result<Snapshot<'a, S>, ReadError> {
+    pub(crate) fn read_within(source: &'a S, scope: Scope) -> Result<Snapshot<'a, S>, SnapshotReadError> {
         let db = Db::open(source)?;
         let skipped = (scope == Scope::WithoutHistory).then_some(bucket::KEY.as_bytes());
         let mut reader = SnapshotReader { scope, ..SnapshotReader::default() };
         let mut bucket = String::new();
         let mut has_history = false;
-        db.for_each_except::<ReadError>(skipped, &mut |item| match item {
+        db.for_each_except::<SnapshotReadError>(skipped, &mut |item| match item {
             Item::Bucket(name) => {
                 reader.hash(name);
                 bucket = String::from_utf8_lossy(name).into_owned();
@@ -98,7 +98,7 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
             }
         })?;
         if !has_history {
-            return Err(ReadError::Foreign);
+            return Err(SnapshotReadError::Foreign);
         }
         let cluster = std::mem::take(&mut reader.cluster);
         let (mut contents, backup) = reader.finish();
@@ -106,7 +106,7 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
         Ok(Snapshot { db, contents, backup, cluster })
     }
 
-    pub fn contents(&self) -> &Contents {
+    pub fn contents(&self) -> &SnapshotContents {
         &self.contents
     }
 
@@ -121,7 +121,7 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
 
     /// Visits the history in order, except for records without a key, which only raise the revision
     /// (`--bump-revision`).
-    pub fn for_each_record<E: From<ReadError>>(
+    pub fn for_each_record<E: From<SnapshotReadError>>(
         &self,
         visit: &mut dyn FnMut(Record) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -129,7 +129,7 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
     }
 
     /// Like `for_each_record`, but also visits the records without a key.
-    pub(crate) fn for_each_stored_record<E: From<ReadError>>(
+    pub(crate) fn for_each_stored_record<E: From<SnapshotReadError>>(
         &self,
         visit: &mut dyn FnMut(Record) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -139,7 +139,7 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
     }
 
     /// Visits the whole history in order, including records that only raise the revision.
-    pub(super) fn for_each_change<E: From<ReadError>>(
+    pub(super) fn for_each_change<E: From<SnapshotReadError>>(
         &self,
         visit: &mut ChangeVisitor<'_, E>,
     ) -> Result<(), E> {
@@ -167,21 +167,24 @@ type ChangeVisitor<'v, E> = dyn FnMut(RevisionKey, &[u8], &[u8]) -> Result<(), E
 /// Carries an error of the visitor through `Db::for_each`.
 struct Wrapped<E>(E);
 
-impl<E: From<ReadError>> From<BoltError> for Wrapped<E> {
+impl<E: From<SnapshotReadError>> From<BoltError> for Wrapped<E> {
     fn from(error: BoltError) -> Wrapped<E> {
-        Wrapped(ReadError::Database(error).into())
+        Wrapped(SnapshotReadError::Database(error).into())
     }
 }
 
-pub(super) fn record_error(bucket: &str, key: &[u8]) -> ReadError {
-    ReadError::Record { bucket: bucket.to_owned(), key: format!("{:?}", bytes::Bytes::copy_from_slice(key)) }
+pub(super) fn record_error(bucket: &str, key: &[u8]) -> SnapshotReadError {
+    SnapshotReadError::Record {
+        bucket: bucket.to_owned(),
+        key: format!("{:?}", bytes::Bytes::copy_from_slice(key)),
+    }
 }
 
 /// Collects the records of a snapshot while it is read.
 #[derive(Default)]
 struct SnapshotReader {
     scope: Scope,
-    contents: Contents,
+    contents: SnapshotContents,
     backup: Backup,
     auth: AuthBackup,
     cluster: ClusterRecords,
@@ -250,7 +253,7 @@ impl SnapshotReader {
         Some(())
     }
 
-    fn finish(self) -> (Contents, Backup) {
+    fn finish(self) -> (SnapshotContents, Backup) {
         let SnapshotReader { mut contents, mut backup, auth, live_keys, compact_revision, .. } = self;
         contents.keys = live_keys.len() as u64;
         backup.revision = contents.revision.max(compact_revision).max(1);

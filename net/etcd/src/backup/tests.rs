@@ -11,7 +11,7 @@ use holdfast_core::mvcc::Record;
 use holdfast_core::request::{Alarm, Member, Permission, PermissionKind, Secret};
 
 use super::write::write;
-use super::{Contents, HASH_BYTES, ReadError, Snapshot};
+use super::{HASH_BYTES, Snapshot, SnapshotContents, SnapshotReadError};
 
 /// Saved by etcdctl 3.7.1 from etcd 3.7.1: five keys, one of them deleted, one with a lease; compacted at revision 4;
 /// auth enabled.
@@ -85,7 +85,7 @@ fn file(backup: &Backup, history: Vec<Record>) -> Vec<u8> {
 fn records(snapshot: &Snapshot<'_, [u8]>) -> Vec<Record> {
     let mut records = Vec::new();
     snapshot
-        .for_each_record::<ReadError>(&mut |record| {
+        .for_each_record::<SnapshotReadError>(&mut |record| {
             records.push(record);
             Ok(())
         })
@@ -99,7 +99,7 @@ fn written_backup_is_read() {
     let snapshot = Snapshot::read(file.as_slice()).expect("the file is valid");
     assert_eq!(*snapshot.backup(), Backup { removed: vec![], ..backup() });
     assert_eq!(records(&snapshot), history());
-    let Contents { revision, keys, bytes, version, .. } = snapshot.contents().clone();
+    let SnapshotContents { revision, keys, bytes, version, .. } = snapshot.contents().clone();
     assert_eq!((revision, keys, version.as_str()), (9, 2, "3.7.0"));
     assert_eq!(bytes, file.len() as u64);
 }
@@ -123,7 +123,7 @@ fn index_or_term_that_could_overflow_is_refused() {
         [Backup { index: LogIndex(u64::MAX), ..backup() }, Backup { term: Term(u64::MAX), ..backup() }]
     {
         let file = file(&backup, history());
-        assert!(matches!(Snapshot::read(file.as_slice()), Err(ReadError::Record { .. })));
+        assert!(matches!(Snapshot::read(file.as_slice()), Err(SnapshotReadError::Record { .. })));
     }
 }
 
@@ -131,8 +131,13 @@ fn index_or_term_that_could_overflow_is_refused() {
 #[test]
 fn file_of_etcd_is_read_as_by_etcd() {
     let snapshot = Snapshot::read(ETCD_FILE).expect("the file is valid");
-    let expected =
-        Contents { hash: 3_235_523_936, revision: 8, keys: 5, bytes: 20_480, version: "3.7.0".into() };
+    let expected = SnapshotContents {
+        hash: 3_235_523_936,
+        revision: 8,
+        keys: 5,
+        bytes: 20_480,
+        version: "3.7.0".into(),
+    };
     assert_eq!(*snapshot.contents(), expected);
     let backup = snapshot.backup();
     assert_eq!((backup.index, backup.term), (LogIndex(22), Term(2)));
@@ -172,7 +177,7 @@ fn changed_bytes_of_a_file_cause_no_panic() {
             damaged[at] = draw(256) as u8;
         }
         match Snapshot::read(damaged.as_slice()) {
-            Ok(snapshot) => drop(snapshot.for_each_record::<ReadError>(&mut |_| Ok(()))),
+            Ok(snapshot) => drop(snapshot.for_each_record::<SnapshotReadError>(&mut |_| Ok(()))),
             Err(error) => {
                 assert!(!error.to_string().is_empty());
                 refused += 1;

@@ -8,7 +8,7 @@ use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::mvcc::Record;
 
 use super::{bucket, name, records};
-use crate::bolt::Writer;
+use crate::bolt::BoltWriter;
 
 /// The first release whose database records its version.
 const STORAGE_VERSIONS_SINCE: ClusterVersion = ClusterVersion { major: 3, minor: 6 };
@@ -41,7 +41,7 @@ pub fn write_for<W: Write + Seek>(
     let has_storage_version = purpose == Purpose::Snapshot || version >= STORAGE_VERSIONS_SINCE;
     let version = version.with_patch();
 
-    let mut writer = Writer::new(out)?;
+    let mut writer = BoltWriter::new(out)?;
     write_pairs(
         &mut writer,
         bucket::ALARM,
@@ -65,13 +65,13 @@ pub fn write_for<W: Write + Seek>(
 /// record that etcdutl writes. etcdutl takes the revision of a file from its last record, also to raise it again.
 /// Source: etcd 3.7.4 etcdutl/snapshot/v3_snapshot.go (unsafeBumpBucketsRevision, unsafeGetLatestRevision).
 fn write_history<W: Write + Seek>(
-    writer: &mut Writer<W>,
+    writer: &mut BoltWriter<W>,
     purpose: Purpose,
     compact_revision: i64,
     history: impl Iterator<Item = Record>,
 ) -> io::Result<()> {
     writer.bucket(bucket::KEY.as_bytes())?;
-    let put = |writer: &mut Writer<W>, record: Record| {
+    let put = |writer: &mut BoltWriter<W>, record: Record| {
         let (key, value) = records::history(&record);
         writer.put(&key, &value)
     };
@@ -90,7 +90,7 @@ fn write_history<W: Write + Seek>(
 
 /// Writes a bucket. The pairs may be in any order.
 fn write_pairs<W: Write + Seek>(
-    writer: &mut Writer<W>,
+    writer: &mut BoltWriter<W>,
     bucket: &str,
     pairs: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
 ) -> io::Result<()> {
@@ -101,7 +101,7 @@ fn write_pairs<W: Write + Seek>(
 }
 
 /// Writes the buckets of auth, which exist even if they are empty.
-fn write_auth<W: Write + Seek>(writer: &mut Writer<W>, auth: Option<&AuthBackup>) -> io::Result<()> {
+fn write_auth<W: Write + Seek>(writer: &mut BoltWriter<W>, auth: Option<&AuthBackup>) -> io::Result<()> {
     writer.bucket(bucket::AUTH.as_bytes())?;
     if let Some(auth) = auth {
         writer.put(name::AUTH_ENABLED.as_bytes(), &[u8::from(auth.is_enabled)])?;
@@ -116,7 +116,7 @@ fn write_auth<W: Write + Seek>(writer: &mut Writer<W>, auth: Option<&AuthBackup>
 }
 
 fn write_meta<W: Write + Seek>(
-    writer: &mut Writer<W>,
+    writer: &mut BoltWriter<W>,
     backup: &Backup,
     version: Option<&str>,
 ) -> io::Result<()> {

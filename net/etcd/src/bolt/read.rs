@@ -10,7 +10,7 @@ use super::*;
 const DEPTH_MAX: usize = 64;
 
 /// A file or a byte slice that can be read at any offset.
-pub trait Source {
+pub trait BoltSource {
     /// Total length in bytes.
     fn bytes(&self) -> io::Result<u64>;
 
@@ -18,7 +18,7 @@ pub trait Source {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 }
 
-impl Source for File {
+impl BoltSource for File {
     fn bytes(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
     }
@@ -28,7 +28,7 @@ impl Source for File {
     }
 }
 
-impl Source for [u8] {
+impl BoltSource for [u8] {
     fn bytes(&self) -> io::Result<u64> {
         Ok(self.len() as u64)
     }
@@ -82,7 +82,7 @@ struct Meta {
     transaction: u64,
 }
 
-impl<'a, S: Source + ?Sized> Db<'a, S> {
+impl<'a, S: BoltSource + ?Sized> Db<'a, S> {
     /// Errors: neither meta is valid, or the file is shorter than its meta states.
     pub fn open(source: &'a S) -> Result<Db<'a, S>, BoltError> {
         let Meta { page_bytes, root, pages, .. } = newest_meta(source)?.ok_or(BoltError::NotBolt)?;
@@ -201,16 +201,16 @@ impl<'a, S: Source + ?Sized> Db<'a, S> {
 }
 
 /// The length that the database has according to its meta, also if the file is shorter. `None`: neither meta is valid.
-pub fn stated_bytes<S: Source + ?Sized>(source: &S) -> Result<Option<u64>, BoltError> {
+pub fn stated_bytes<S: BoltSource + ?Sized>(source: &S) -> Result<Option<u64>, BoltError> {
     Ok(newest_meta(source)?.map(|meta| meta.pages.saturating_mul(meta.page_bytes)))
 }
 
 /// The number of the last transaction. While it stays the same, no writer changes a page that the database uses.
-pub(crate) fn last_transaction<S: Source + ?Sized>(source: &S) -> Option<u64> {
+pub(crate) fn last_transaction<S: BoltSource + ?Sized>(source: &S) -> Option<u64> {
     Some(newest_meta(source).ok()??.transaction)
 }
 
-fn newest_meta<S: Source + ?Sized>(source: &S) -> Result<Option<Meta>, BoltError> {
+fn newest_meta<S: BoltSource + ?Sized>(source: &S) -> Result<Option<Meta>, BoltError> {
     let first = read_meta(source, 0)?;
     let second = match &first {
         Some(meta) => read_meta(source, meta.page_bytes)?,
@@ -221,7 +221,7 @@ fn newest_meta<S: Source + ?Sized>(source: &S) -> Result<Option<Meta>, BoltError
 }
 
 /// `None`: there is no meta at this offset, or its checksum is wrong.
-fn read_meta<S: Source + ?Sized>(source: &S, offset: u64) -> Result<Option<Meta>, BoltError> {
+fn read_meta<S: BoltSource + ?Sized>(source: &S, offset: u64) -> Result<Option<Meta>, BoltError> {
     let mut page = [0; HEADER_BYTES + META_BYTES];
     match source.read_at(offset, &mut page) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),

@@ -8,7 +8,7 @@ use super::*;
 type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 
 fn write(content: &Content) -> Vec<u8> {
-    let mut writer = Writer::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
+    let mut writer = BoltWriter::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
     for (name, pairs) in content {
         writer.bucket(name).expect("writing to memory cannot fail");
         for (key, value) in pairs {
@@ -80,7 +80,7 @@ fn keys_may_be_larger_than_a_page() {
 
 #[test]
 fn file_with_three_levels_of_pages_is_read() {
-    let mut writer = Writer::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
+    let mut writer = BoltWriter::new(Cursor::new(Vec::new())).expect("writing to memory cannot fail");
     writer.bucket(b"key").expect("writing to memory cannot fail");
     for n in 0_u64..200_000 {
         writer.put(&n.to_be_bytes(), &[]).expect("writing to memory cannot fail");

@@ -19,7 +19,7 @@ const CHILDREN_MIN: usize = 2;
 
 /// Writes a file. Buckets must be added in ascending order of their names, pairs in ascending order of their keys.
 #[derive(Debug)]
-pub struct Writer<W> {
+pub struct BoltWriter<W> {
     out: W,
     /// Id of the next page to write.
     next: u64,
@@ -53,11 +53,11 @@ struct Branch {
     bytes: usize,
 }
 
-impl<W: Write + Seek> Writer<W> {
+impl<W: Write + Seek> BoltWriter<W> {
     /// Errors: the space for the metas cannot be written.
-    pub fn new(mut out: W) -> io::Result<Writer<W>> {
+    pub fn new(mut out: W) -> io::Result<BoltWriter<W>> {
         out.write_all(&[0; META_PAGES as usize * PAGE_BYTES])?;
-        Ok(Writer { out, next: META_PAGES, root: Tree::default(), bucket: None })
+        Ok(BoltWriter { out, next: META_PAGES, root: Tree::default(), bucket: None })
     }
 
     /// Completes the current bucket and starts another one.

@@ -37,7 +37,7 @@ pub(super) mod kind {
     pub const SNAPSHOT: i64 = 5;
 }
 
-pub enum Record {
+pub enum EtcdLogRecord {
     Metadata(Metadata),
     /// It replaces all earlier entries from its index on.
     Entry(Entry),
@@ -53,7 +53,10 @@ pub fn is_segment(name: &str) -> bool {
 }
 
 /// Visits all records in order. As in etcd, an incomplete write at the end of the last segment ends the log.
-pub fn for_each(dir: &Path, visit: &mut dyn FnMut(Record) -> Result<(), Unusable>) -> Result<(), Unusable> {
+pub fn for_each(
+    dir: &Path,
+    visit: &mut dyn FnMut(EtcdLogRecord) -> Result<(), Unusable>,
+) -> Result<(), Unusable> {
     let paths = segments(dir).map_err(Unusable::read(dir))?;
     // The first segment that remains supplies the checksum of those that etcd has removed.
     let mut crc = None;
@@ -94,7 +97,7 @@ struct Segment {
 }
 
 enum Next {
-    Record(Record),
+    Record(EtcdLogRecord),
     Checksum,
     End,
     /// A part of the record has not been written.
@@ -146,17 +149,17 @@ fn decode(bytes: Bytes, crc: &mut Option<u32>) -> Option<Next> {
         return None;
     }
     let record = match kind {
-        kind::METADATA => Record::Metadata(Message::decode(data).ok()?),
-        kind::ENTRY => Record::Entry(Message::decode(data).ok()?),
-        kind::HARD_STATE => Record::HardState(Message::decode(data).ok()?),
-        kind::SNAPSHOT => Record::Snapshot(Message::decode(data).ok()?),
+        kind::METADATA => EtcdLogRecord::Metadata(Message::decode(data).ok()?),
+        kind::ENTRY => EtcdLogRecord::Entry(Message::decode(data).ok()?),
+        kind::HARD_STATE => EtcdLogRecord::HardState(Message::decode(data).ok()?),
+        kind::SNAPSHOT => EtcdLogRecord::Snapshot(Message::decode(data).ok()?),
         _ => return None,
     };
     let positions = match &record {
-        Record::Metadata(_) => [0; 2],
-        Record::Entry(Entry { index, term, .. })
-        | Record::HardState(HardState { commit: index, term, .. })
-        | Record::Snapshot(SnapshotMark { index, term, .. }) => [*index, *term],
+        EtcdLogRecord::Metadata(_) => [0; 2],
+        EtcdLogRecord::Entry(Entry { index, term, .. })
+        | EtcdLogRecord::HardState(HardState { commit: index, term, .. })
+        | EtcdLogRecord::Snapshot(SnapshotMark { index, term, .. }) => [*index, *term],
     };
     positions.iter().all(is_position).then_some(Next::Record(record))
 }

@@ -10,14 +10,14 @@ use serde_json::Value;
 
 use super::Unusable;
 use super::messages::ConfState;
-use super::tail::Summary;
+use super::tail::LogSummary;
 use crate::backup::ClusterRecords;
 
 /// The id of each member, and whether it is a learner.
 type Roles = BTreeSet<(u64, bool)>;
 
 /// Checks the database of a member against its log.
-pub fn check(database: &Backup, records: &ClusterRecords, summary: &Summary) -> Result<(), Unusable> {
+pub fn check(database: &Backup, records: &ClusterRecords, summary: &LogSummary) -> Result<(), Unusable> {
     if database.removed.contains(&summary.identity.member_id) {
         return Err(Unusable::Removed(summary.identity.member_id));
     }

@@ -7,12 +7,12 @@ use holdfast_core::backup::Backup;
 use holdfast_core::base::{ClusterId, LogIndex, MemberId, Term};
 use holdfast_core::wal::{Entry, HardState, Identity};
 
-use super::log::{self, Record};
+use super::log::{self, EtcdLogRecord};
 use super::messages::{self, ConfState};
 use super::{Rules, Unusable, entry};
 
 /// What the log says besides its entries.
-pub struct Summary {
+pub struct LogSummary {
     pub identity: Identity,
     hard: HardState,
     /// The last snapshot that is committed.
@@ -31,8 +31,8 @@ pub struct Mark {
     pub conf: Option<ConfState>,
 }
 
-impl Summary {
-    pub fn read(wal: &Path) -> Result<Summary, Unusable> {
+impl LogSummary {
+    pub fn read(wal: &Path) -> Result<LogSummary, Unusable> {
         let mut identity = None;
         let mut hard = HardState::default();
         let mut marks = Vec::new();
@@ -40,21 +40,21 @@ impl Summary {
         let mut changes = BTreeMap::new();
         log::for_each(wal, &mut |record| {
             match record {
-                Record::Metadata(ids) => {
+                EtcdLogRecord::Metadata(ids) => {
                     let member_id = MemberId(ids.member_id);
                     identity = Some(Identity { cluster_id: ClusterId(ids.cluster_id), member_id });
                 }
-                Record::HardState(it) => {
+                EtcdLogRecord::HardState(it) => {
                     hard = HardState {
                         term: Term(it.term),
                         vote: MemberId(it.vote),
                         commit: LogIndex(it.commit),
                     };
                 }
-                Record::Snapshot(it) => {
+                EtcdLogRecord::Snapshot(it) => {
                     marks.push(Mark { index: LogIndex(it.index), term: Term(it.term), conf: it.conf })
                 }
-                Record::Entry(it) => {
+                EtcdLogRecord::Entry(it) => {
                     let index = LogIndex(it.index);
                     if entry::writes_v2_key(&it) {
                         last_v2_write = index;
@@ -70,20 +70,25 @@ impl Summary {
         let identity = identity.ok_or_else(|| Unusable::NoLog(wal.to_owned()))?;
         let committed = marks.into_iter().filter(|mark| mark.index <= hard.commit);
         let snapshot = committed.max_by_key(|mark| mark.index).unwrap_or_default();
-        Ok(Summary { identity, hard, snapshot, last_v2_write, changes })
+        Ok(LogSummary { identity, hard, snapshot, last_v2_write, changes })
     }
 }
 
 /// The log after the database.
-pub struct Tail {
+pub struct EtcdTail {
     /// The term of the last entry that the database contains.
     pub term: Term,
     pub hard: HardState,
     pub entries: Vec<Entry>,
 }
 
-impl Tail {
-    pub fn read(wal: &Path, summary: &Summary, database: &Backup, rules: Rules) -> Result<Tail, Unusable> {
+impl EtcdTail {
+    pub fn read(
+        wal: &Path,
+        summary: &LogSummary,
+        database: &Backup,
+        rules: Rules,
+    ) -> Result<EtcdTail, Unusable> {
         let applied = database.index;
         let (logged_term, mut entries) = entries_after(wal, applied)?;
         let mut hard = summary.hard;
@@ -109,7 +114,7 @@ impl Tail {
             (hard.term, hard.vote) = (last_term, MemberId(0));
         }
         let translate = |it| entry::translate_or_name(it, rules);
-        Ok(Tail { term, hard, entries: entries.into_iter().map(translate).collect::<Result<_, _>>()? })
+        Ok(EtcdTail { term, hard, entries: entries.into_iter().map(translate).collect::<Result<_, _>>()? })
     }
 }
 
@@ -122,11 +127,11 @@ fn entries_after(
     let mut entries = Vec::new();
     log::for_each(wal, &mut |record| {
         match record {
-            Record::Entry(entry) if entry.index <= base => {
+            EtcdLogRecord::Entry(entry) if entry.index <= base => {
                 term = (entry.index == base).then_some(Term(entry.term));
                 entries.clear();
             }
-            Record::Entry(entry) => {
+            EtcdLogRecord::Entry(entry) => {
                 let next = base + 1 + entries.len() as u64;
                 if entry.index > next {
                     return Err(Unusable::MissingEntry(LogIndex(next)));
@@ -135,7 +140,7 @@ fn entries_after(
                 entries.push(entry);
             }
             // A snapshot from a leader replaces a log that differs from it.
-            Record::Snapshot(mark) if mark.index == base && term != Some(Term(mark.term)) => {
+            EtcdLogRecord::Snapshot(mark) if mark.index == base && term != Some(Term(mark.term)) => {
                 let has_other_entry = term.replace(Term(mark.term)).is_some();
                 entries.retain(|_| !has_other_entry);
             }

@@ -54,8 +54,10 @@ fn directory(segment: &[u8]) -> TempDir {
 fn tail(segment: &[u8], index: u64, term: u64) -> String {
     let dir = directory(segment);
     let database = Backup { index: LogIndex(index), term: Term(term), ..Backup::default() };
-    match Summary::read(dir.path()).and_then(|summary| Tail::read(dir.path(), &summary, &database, RULES)) {
-        Ok(Tail { term, hard, entries }) => {
+    match LogSummary::read(dir.path())
+        .and_then(|summary| EtcdTail::read(dir.path(), &summary, &database, RULES))
+    {
+        Ok(EtcdTail { term, hard, entries }) => {
             let terms: Vec<u64> = entries.iter().map(|entry| entry.term.0).collect();
             format!("{term} then {terms:?}; term {}, vote {}, commit {}", hard.term, hard.vote.0, hard.commit)
         }
@@ -173,7 +175,7 @@ fn members_of_the_database_must_be_those_of_raft() {
     let change = messages::ConfChange { member_id: 9, ..Default::default() }.encode_to_vec();
     let add = messages::Entry { kind: 1, term: 2, index: 6, data: change.into() };
     let dir = directory(&segment(&[mark, vec![(kind::ENTRY, add.encode_to_vec())], hard(2, 6)]));
-    let summary = Summary::read(dir.path()).expect("it is valid");
+    let summary = LogSummary::read(dir.path()).expect("it is valid");
     let is_accepted = |listed: &[u64], recorded: Option<&str>| {
         let member = |id: &u64| Member { id: MemberId(*id), is_learner: *id == 9, ..Member::default() };
         let database =

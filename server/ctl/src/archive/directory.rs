@@ -11,7 +11,7 @@ use bytes::Bytes;
 use holdfast_api::go::system::error_text;
 use holdfast_archive::names::GENERATIONS;
 
-use super::store::{Store, is_new};
+use super::store::{ArchiveStore, is_new};
 use crate::exit::Exit;
 
 /// The directory of the files that are being written.
@@ -80,7 +80,7 @@ impl Directory {
     }
 }
 
-impl Store for Directory {
+impl ArchiveStore for Directory {
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
         let entries = match fs::read_dir(self.mounted_root()?.join(directory)) {
             Err(error) if error.kind() == ErrorKind::NotFound && self.root.is_dir() => return Ok(Vec::new()),

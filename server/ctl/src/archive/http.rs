@@ -39,7 +39,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct Http {
-    tls: Arc<tls::Config>,
+    tls: Arc<tls::ClientTls>,
     /// No other server is contacted.
     only_server: Option<Authority>,
     /// Whether to print the errors after which a request is repeated.
@@ -62,8 +62,10 @@ impl Http {
     ) -> Result<Http, S3SetupError> {
         let server =
             endpoint.map(|endpoint| server_of(endpoint).ok_or(S3SetupError::Endpoint)).transpose()?;
-        let tls =
-            tls::Config::new(&tls::Flags { cacert: ca_file.unwrap_or_default(), ..tls::Flags::default() })?;
+        let tls = tls::ClientTls::new(&tls::Flags {
+            cacert: ca_file.unwrap_or_default(),
+            ..tls::Flags::default()
+        })?;
         Ok(Http {
             tls: tls.expect("TLS was asked for").for_http1(),
             only_server: server.filter(|_| has_keys),

@@ -5,9 +5,9 @@ use holdfast_api::accounts;
 use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::Accounts;
 use holdfast_archive::catalog::{Catalog, Generation};
-use holdfast_archive::link::Moment;
-use holdfast_archive::replay::{Goal, ReplayError};
-use holdfast_archive::restore::{RestoreError, Restored};
+use holdfast_archive::link::ArchivedMoment;
+use holdfast_archive::replay::{Goal, LinkReplayError};
+use holdfast_archive::restore::{ArchiveRestoreError, Restored};
 use holdfast_core::base::KeyRange;
 use prost::Message as _;
 
@@ -52,7 +52,7 @@ impl Choice {
         let generation = self.generation(&catalog)?;
         let mut restored =
             Restored::read(archive, generation, self.goal, range).map_err(|error| match &error {
-                RestoreError::Replay(ReplayError::Unreachable(why)) if !why.damage.is_empty() => {
+                ArchiveRestoreError::Replay(LinkReplayError::Unreachable(why)) if !why.damage.is_empty() => {
                     Exit::error(format!("{error}{}", archive.advise_bases().unwrap_or_default()))
                 }
                 _ => Exit::error(error),
@@ -132,7 +132,7 @@ fn warn_of_clock(generation: &Generation, goal: Goal, restored: &Restored) {
     // An uploader cannot notice a clock that is wrong until it ends.
     if let Some((_, last)) = generation.extent()
         && is_by_time
-        && last.unix_ms > Utc::now().timestamp_millis() + Moment::PRECISION_MS
+        && last.unix_ms > Utc::now().timestamp_millis() + ArchivedMoment::PRECISION_MS
     {
         print_error_line(&format!(
             "Warning: the archive ends at {}, which is in the future here. If the uploader's clock was ahead, this \

@@ -12,11 +12,11 @@ use crate::output::print_error_line;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The bytes that were read, and the time of the last report.
-pub struct Progress(Mutex<(u64, Instant)>);
+pub struct ReadProgress(Mutex<(u64, Instant)>);
 
-impl Progress {
-    pub fn new() -> Progress {
-        Progress(Mutex::new((0, Instant::now())))
+impl ReadProgress {
+    pub fn new() -> ReadProgress {
+        ReadProgress(Mutex::new((0, Instant::now())))
     }
 
     pub fn add(&self, name: Name, bytes: usize) {

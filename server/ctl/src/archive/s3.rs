@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use super::credentials;
 use super::http::Http;
 use super::profile::{Profile, variable};
-use super::store::{Store, is_new, scratch_file};
+use super::store::{ArchiveStore, is_new, scratch_file};
 use crate::exit::Exit;
 
 pub const SCHEME: &str = "s3://";
@@ -147,7 +147,7 @@ impl S3 {
     }
 }
 
-impl Store for S3 {
+impl ArchiveStore for S3 {
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
         self.wait(
             self.objects

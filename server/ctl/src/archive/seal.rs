@@ -36,16 +36,16 @@ pub const NEEDS_KEY: &str = "is encrypted; pass --encryption-key-file";
 pub struct Key(Vec<u8>);
 
 #[derive(Debug)]
-pub enum OpenError {
+pub enum UnsealError {
     Io(io::Error),
     Altered,
     /// The object is intact as far as can be seen, but does not fit the key. The text follows its name.
     Key(&'static str),
 }
 
-impl From<io::Error> for OpenError {
-    fn from(error: io::Error) -> OpenError {
-        OpenError::Io(error)
+impl From<io::Error> for UnsealError {
+    fn from(error: io::Error) -> UnsealError {
+        UnsealError::Io(error)
     }
 }
 
@@ -85,17 +85,17 @@ impl Key {
         Ok(())
     }
 
-    pub fn open(&self, name: &str, mut sealed: impl Read, mut plain: impl Write) -> Result<(), OpenError> {
+    pub fn open(&self, name: &str, mut sealed: impl Read, mut plain: impl Write) -> Result<(), UnsealError> {
         let header = read_up_to(&mut sealed, HEADER_BYTES)?;
-        let (expected, key) = self.derive(salt_of(&header).ok_or(OpenError::Altered)?, name);
+        let (expected, key) = self.derive(salt_of(&header).ok_or(UnsealError::Altered)?, name);
         if header != expected {
-            return Err(OpenError::Key("is encrypted with another key"));
+            return Err(UnsealError::Key("is encrypted with another key"));
         }
         for number in 0.. {
             let mut segment = read_up_to(&mut sealed, SEGMENT_BYTES + MAX_TAG_LEN)?;
             let opened = key
                 .open_in_place(nonce(number), Aad::empty(), &mut segment)
-                .map_err(|_| OpenError::Altered)?;
+                .map_err(|_| UnsealError::Altered)?;
             plain.write_all(opened)?;
             if opened.len() < SEGMENT_BYTES {
                 break;
@@ -131,13 +131,13 @@ pub fn pack(key: Option<&Key>, name: &str, link: &[u8]) -> io::Result<Vec<u8>> {
     Ok(packed)
 }
 
-pub fn unpack(key: Option<&Key>, name: &str, packed: &[u8]) -> Result<Vec<u8>, OpenError> {
+pub fn unpack(key: Option<&Key>, name: &str, packed: &[u8]) -> Result<Vec<u8>, UnsealError> {
     match (key, salt_of(packed)) {
         (None, None) => decompress(packed),
-        (None, Some(_)) => Err(OpenError::Key(NEEDS_KEY)),
+        (None, Some(_)) => Err(UnsealError::Key(NEEDS_KEY)),
         // Otherwise, write access to the store would suffice to forge a link.
         (Some(_), None) => {
-            decompress(packed).and(Err(OpenError::Key("is not encrypted, but a key was given")))
+            decompress(packed).and(Err(UnsealError::Key("is not encrypted, but a key was given")))
         }
         (Some(key), Some(_)) => {
             let mut compressed = Vec::new();
@@ -147,10 +147,10 @@ pub fn unpack(key: Option<&Key>, name: &str, packed: &[u8]) -> Result<Vec<u8>, O
     }
 }
 
-fn decompress(mut compressed: &[u8]) -> Result<Vec<u8>, OpenError> {
+fn decompress(mut compressed: &[u8]) -> Result<Vec<u8>, UnsealError> {
     let mut link = Vec::new();
     let read = ZlibDecoder::new(&mut compressed).take(LINK_BYTES_MAX).read_to_end(&mut link);
-    if matches!(read, Ok(1..)) && compressed.is_empty() { Ok(link) } else { Err(OpenError::Altered) }
+    if matches!(read, Ok(1..)) && compressed.is_empty() { Ok(link) } else { Err(UnsealError::Altered) }
 }
 
 /// `None`: the object does not begin with an intact header. So damage is never taken for a wrong key.
@@ -185,7 +185,7 @@ mod tests {
         for key in [None, Some(&Key(vec![1; 32]))] {
             let packed = pack(key, "a", b"the contents of a link").expect("memory takes it");
             assert_eq!(unpack(key, "a", &packed).expect("it is intact"), b"the contents of a link");
-            let is_damage = |bytes: &[u8]| matches!(unpack(key, "a", bytes), Err(OpenError::Altered));
+            let is_damage = |bytes: &[u8]| matches!(unpack(key, "a", bytes), Err(UnsealError::Altered));
             for at in 0..packed.len() {
                 let mut changed = packed.clone();
                 changed[at] ^= 0xff;
@@ -203,9 +203,9 @@ mod tests {
             unpack(keys[reader], name, &pack(keys[writer], "a", b"link").expect("memory takes it"))
         };
         for (writer, reader) in [(0, 1), (1, 0), (1, 2)] {
-            assert!(matches!(open(writer, reader, "a"), Err(OpenError::Key(_))), "{writer}, {reader}");
+            assert!(matches!(open(writer, reader, "a"), Err(UnsealError::Key(_))), "{writer}, {reader}");
         }
-        assert!(matches!(open(1, 1, "b"), Err(OpenError::Altered)));
+        assert!(matches!(open(1, 1, "b"), Err(UnsealError::Altered)));
     }
 
     #[test]

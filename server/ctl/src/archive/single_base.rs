@@ -7,9 +7,9 @@ use std::path::Path;
 
 use holdfast_api::go::system::error_text;
 use holdfast_archive::names::{GENERATIONS, Name};
-use holdfast_archive::objects::{Objects as _, ReadError};
+use holdfast_archive::objects::{ObjectReadError, Objects as _};
 
-use super::seal::{Key, OpenError, is_sealed};
+use super::seal::{Key, UnsealError, is_sealed};
 use super::store::scratch_file;
 use super::{Archive, ENCRYPTION_KEY_FILE, is_url};
 use crate::cli::parsed_args::ParsedArgs;
@@ -34,9 +34,9 @@ pub async fn fetch(parsed: &ParsedArgs, target: &OsStr) -> Result<Option<File>, 
         _ if parsed.is_on_command_line(ENCRYPTION_KEY_FILE) && Path::new(target).is_file() => {
             let key = Key::read(parsed.os_text(ENCRYPTION_KEY_FILE).as_ref())?;
             decrypt(&key, target.as_ref()).map_err(|error| match error {
-                OpenError::Io(error) => Exit::error(format!("read {text}: {}", error_text(&error))),
-                OpenError::Altered => Exit::error(format!("{text} is cut or altered, or has been renamed")),
-                OpenError::Key(why) => Exit::error(format!("{text} {why}")),
+                UnsealError::Io(error) => Exit::error(format!("read {text}: {}", error_text(&error))),
+                UnsealError::Altered => Exit::error(format!("{text} is cut or altered, or has been renamed")),
+                UnsealError::Key(why) => Exit::error(format!("{text} {why}")),
             })?
         }
         _ => return Ok(None),
@@ -46,16 +46,16 @@ pub async fn fetch(parsed: &ParsedArgs, target: &OsStr) -> Result<Option<File>, 
     Ok(Some(plain))
 }
 
-fn decrypt(key: &Key, path: &Path) -> Result<File, OpenError> {
+fn decrypt(key: &Key, path: &Path) -> Result<File, UnsealError> {
     let mut sealed = File::open(path)?;
     if !is_sealed(&sealed) {
-        return Err(OpenError::Key("is not encrypted, but a key was given"));
+        return Err(UnsealError::Key("is not encrypted, but a key was given"));
     }
 
     let file_name = path.file_name().unwrap_or_default().display();
     let name_in = |generation: u32| format!("{GENERATIONS}/{generation}/{file_name}");
     if !matches!(Name::parse(&name_in(1)), Some(Name::Base { .. })) {
-        return Err(OpenError::Key(
+        return Err(UnsealError::Key(
             "can be decrypted only under its name in the archive, snapshot-TIME-REVISION-HASH.db",
         ));
     }
@@ -67,16 +67,16 @@ fn decrypt(key: &Key, path: &Path) -> Result<File, OpenError> {
         sealed.rewind()?;
         match key.open(&name_in(generation), &sealed, &plain) {
             // A wrong name fails at the first segment.
-            Err(OpenError::Altered) if plain.metadata()?.len() == 0 => {}
+            Err(UnsealError::Altered) if plain.metadata()?.len() == 0 => {}
             opened => return opened.map(|()| plain),
         }
     }
-    Err(OpenError::Altered)
+    Err(UnsealError::Altered)
 }
 
 impl Archive {
     /// The last lines of an error about missing or damaged links. They name the newest bases.
-    pub fn advise_bases(&self) -> Result<String, ReadError> {
+    pub fn advise_bases(&self) -> Result<String, ObjectReadError> {
         let mut bases = self.list()?;
         bases.retain(|name| matches!(name, Name::Base { .. }));
         bases.sort();

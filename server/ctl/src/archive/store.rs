@@ -9,7 +9,7 @@ use holdfast_api::go::system::error_text;
 
 /// Paths are relative to the target. An object is durable when its creation has returned, and is never seen in part.
 /// Errors: the kind `NotFound` means only that the object does not exist.
-pub trait Store: Send + Sync {
+pub trait ArchiveStore: Send + Sync {
     /// The objects in a directory and below it.
     fn list(&self, directory: &str) -> io::Result<Vec<String>>;
 

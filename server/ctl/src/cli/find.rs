@@ -4,7 +4,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use super::spec::{Kind, Spec};
+use super::spec::{Spec, ValueKind};
 
 /// A command with its parent commands.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ pub fn takes_next(path: &Path, word: &str) -> bool {
         None if word.chars().count() != 2 || word == "-h" => return false,
         None => flags().find(|flag| flag.short == word.chars().nth(1)),
     };
-    known.is_none_or(|flag| flag.kind != Kind::Bool && flag.if_bare.is_empty())
+    known.is_none_or(|flag| flag.kind != ValueKind::Bool && flag.if_bare.is_empty())
 }
 
 /// Commands that the user may have meant: `word` differs from them in at most two letters, or is the start of their

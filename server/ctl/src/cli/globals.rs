@@ -10,7 +10,7 @@ use holdfast_client::{Config, LoginMethod, discovery, tls};
 use super::find;
 use super::parsed_args::ParsedArgs;
 use super::spec::{Flag, FlagSpec};
-use crate::exit::{Code, Exit};
+use crate::exit::{Exit, ExitKind};
 use crate::read::Timeouts;
 use crate::{log, terminal};
 
@@ -117,7 +117,7 @@ pub async fn config(parsed: &ParsedArgs) -> Result<Config, Exit> {
     let (endpoints, domain) = endpoints(parsed).await?;
     let tls = tls(parsed, &domain)?;
     if endpoints.is_empty() {
-        return Err(Exit::new(Code::BadConnection, "etcdclient: no available endpoints"));
+        return Err(Exit::new(ExitKind::BadConnection, "etcdclient: no available endpoints"));
     }
     let bytes = |flag: Flag<i64>| usize::try_from(parsed.get(flag)).unwrap_or(0);
     let dial_timeout = parsed.get(DIAL_TIMEOUT);
@@ -196,9 +196,9 @@ fn print_flags(parsed: &ParsedArgs) {
 
 /// Reads the certificates and keys. `domain`: the name that the servers' certificates must contain, if it is not their
 /// address.
-pub fn tls(parsed: &ParsedArgs, domain: &str) -> Result<Option<Arc<tls::Config>>, Exit> {
+pub fn tls(parsed: &ParsedArgs, domain: &str) -> Result<Option<Arc<tls::ClientTls>>, Exit> {
     let flags = tls::Flags { server_name: domain.to_owned(), ..tls_flags(parsed)? };
-    Ok(tls::Config::new(&flags).map_err(Exit::arguments)?.map(Arc::new))
+    Ok(tls::ClientTls::new(&flags).map_err(Exit::arguments)?.map(Arc::new))
 }
 
 fn tls_flags(parsed: &ParsedArgs) -> Result<tls::Flags, Exit> {

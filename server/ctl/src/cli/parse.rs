@@ -9,7 +9,7 @@ use holdfast_api::go::quote::quoted;
 use holdfast_api::go::{duration, number};
 
 use super::find::{self, Path};
-use super::spec::{FlagSpec, Kind};
+use super::spec::{FlagSpec, ValueKind};
 use crate::go::csv;
 
 /// clap's name for the arguments that are not flags.
@@ -66,23 +66,23 @@ pub fn argument(flag: &FlagSpec) -> Arg {
         arg = arg.short(short);
     }
     match flag.kind {
-        Kind::Bool => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
+        ValueKind::Bool => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
         _ if !flag.if_bare.is_empty() => {
             arg.num_args(0..=1).require_equals(true).default_missing_value(flag.if_bare)
         }
-        Kind::Texts => arg.num_args(1).allow_hyphen_values(true).action(ArgAction::Append),
+        ValueKind::Texts => arg.num_args(1).allow_hyphen_values(true).action(ArgAction::Append),
         _ => arg.num_args(1).allow_hyphen_values(true),
     }
 }
 
-fn parser(kind: Kind) -> ValueParser {
+fn parser(kind: ValueKind) -> ValueParser {
     match kind {
-        Kind::Bool => ValueParser::from(|text: &str| number::parse_bool(text)),
-        Kind::Duration => ValueParser::from(|text: &str| duration::parse(text)),
-        Kind::Int => ValueParser::from(|text: &str| number::parse_int(text, 0)),
-        Kind::Uint => ValueParser::from(|text: &str| number::parse_uint::<u64>(text, 0)),
-        Kind::Text => ValueParser::from(OsStringValueParser::new()),
-        Kind::Texts => ValueParser::from(
+        ValueKind::Bool => ValueParser::from(|text: &str| number::parse_bool(text)),
+        ValueKind::Duration => ValueParser::from(|text: &str| duration::parse(text)),
+        ValueKind::Int => ValueParser::from(|text: &str| number::parse_int(text, 0)),
+        ValueKind::Uint => ValueParser::from(|text: &str| number::parse_uint::<u64>(text, 0)),
+        ValueKind::Text => ValueParser::from(OsStringValueParser::new()),
+        ValueKind::Texts => ValueParser::from(
             OsStringValueParser::new().try_map(|text| csv::fields(&text.to_string_lossy()).map(|_| text)),
         ),
     }
@@ -112,7 +112,7 @@ fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> FlagError {
                 Some(short) => format!("-{short}, --{}", flag.name),
                 None => format!("--{}", flag.name),
             };
-            let is_bare = flag.kind == Kind::Duration && value.parse::<u64>().is_ok();
+            let is_bare = flag.kind == ValueKind::Duration && value.parse::<u64>().is_ok();
             let advice = if is_bare { format!("; write {value}s") } else { String::new() };
             FlagError::InvalidValue { name, value, why: why + &advice }
         }

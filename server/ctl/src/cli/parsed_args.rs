@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::find::Path;
 use super::globals;
 use super::parse::{self, ARGUMENTS};
-use super::spec::{Flag, FlagSpec, Kind};
-use crate::exit::{Code, Exit, bad_connection};
+use super::spec::{Flag, FlagSpec, ValueKind};
+use crate::exit::{Exit, ExitKind, bad_connection};
 use crate::go::csv;
 use crate::output::Printer;
 
@@ -59,11 +59,11 @@ impl ParsedArgs {
     /// Returns whether the flag is on the command line, or has a valid value in the environment.
     pub fn is_set<T>(&self, flag: Flag<T>) -> bool {
         let is_valid = |text: String| match flag.spec.kind {
-            Kind::Bool => number::parse_bool(&text).is_ok(),
-            Kind::Duration => duration::parse(&text).is_ok(),
-            Kind::Int => number::parse_int(&text, 0).is_ok(),
-            Kind::Uint => number::parse_uint::<u64>(&text, 0).is_ok(),
-            Kind::Text | Kind::Texts => true,
+            ValueKind::Bool => number::parse_bool(&text).is_ok(),
+            ValueKind::Duration => duration::parse(&text).is_ok(),
+            ValueKind::Int => number::parse_int(&text, 0).is_ok(),
+            ValueKind::Uint => number::parse_uint::<u64>(&text, 0).is_ok(),
+            ValueKind::Text | ValueKind::Texts => true,
         };
         self.is_on_command_line(flag) || self.environment(&flag.spec).is_some_and(is_valid)
     }
@@ -91,12 +91,12 @@ impl ParsedArgs {
     /// The value of any flag as text, in the form of pflag.
     pub(super) fn formatted(&self, flag: &FlagSpec) -> String {
         match flag.kind {
-            Kind::Bool => bool::read(self, flag).to_string(),
-            Kind::Duration => duration::format(Duration::read(self, flag)),
-            Kind::Int => i64::read(self, flag).to_string(),
-            Kind::Uint => u64::read(self, flag).to_string(),
-            Kind::Text => String::read(self, flag),
-            Kind::Texts => format!("[{}]", Vec::read(self, flag).join(",")),
+            ValueKind::Bool => bool::read(self, flag).to_string(),
+            ValueKind::Duration => duration::format(Duration::read(self, flag)),
+            ValueKind::Int => i64::read(self, flag).to_string(),
+            ValueKind::Uint => u64::read(self, flag).to_string(),
+            ValueKind::Text => String::read(self, flag),
+            ValueKind::Texts => format!("[{}]", Vec::read(self, flag).join(",")),
         }
     }
 
@@ -143,7 +143,7 @@ impl ParsedArgs {
     /// Errors: the format is unknown.
     pub fn printer(&self) -> Result<Printer, Exit> {
         Printer::new(&self.get(globals::WRITE_OUT), self.get(globals::HEX))
-            .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))
+            .ok_or_else(|| Exit::new(ExitKind::BadFeature, "unsupported output format"))
     }
 
     /// Reads all global flags and the environment, and creates a client. Errors are found in the same order as by

@@ -9,7 +9,7 @@ use crate::exit::CommandResult;
 
 /// The type of a flag's value. Integers have 64 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueKind {
     /// Without a value it is true. A value must follow `=`.
     Bool,
     Duration,
@@ -20,16 +20,16 @@ pub enum Kind {
     Uint,
 }
 
-impl Kind {
+impl ValueKind {
     /// The name of the type in help texts.
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Bool => "",
-            Kind::Duration => "duration",
-            Kind::Int => "int",
-            Kind::Text => "string",
-            Kind::Texts => "strings",
-            Kind::Uint => "uint",
+            ValueKind::Bool => "",
+            ValueKind::Duration => "duration",
+            ValueKind::Int => "int",
+            ValueKind::Text => "string",
+            ValueKind::Texts => "strings",
+            ValueKind::Uint => "uint",
         }
     }
 }
@@ -39,7 +39,7 @@ impl Kind {
 pub struct FlagSpec {
     pub name: &'static str,
     pub short: Option<char>,
-    pub kind: Kind,
+    pub kind: ValueKind,
     /// The value as it would be typed.
     pub default: &'static str,
     /// The value of a flag that is given without one, as in `--watch`. Another value then needs an equals sign. Empty:
@@ -72,7 +72,7 @@ impl<T> From<Flag<T>> for FlagSpec {
 }
 
 impl<T> Flag<T> {
-    const fn new(name: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Flag<T> {
+    const fn new(name: &'static str, kind: ValueKind, default: &'static str, about: &'static str) -> Flag<T> {
         let spec = FlagSpec { name, short: None, kind, default, if_bare: "", about, values: &[] };
         Flag { spec, value: PhantomData }
     }
@@ -98,42 +98,42 @@ impl<T> Flag<T> {
 
 impl Flag<bool> {
     pub const fn bool(name: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Bool, "false", about)
+        Flag::new(name, ValueKind::Bool, "false", about)
     }
 
     /// A flag that is true by default.
     pub const fn bool_on(name: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Bool, "true", about)
+        Flag::new(name, ValueKind::Bool, "true", about)
     }
 }
 
 impl Flag<Duration> {
     pub const fn duration(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Duration, default, about)
+        Flag::new(name, ValueKind::Duration, default, about)
     }
 }
 
 impl Flag<i64> {
     pub const fn int(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Int, default, about)
+        Flag::new(name, ValueKind::Int, default, about)
     }
 }
 
 impl Flag<u64> {
     pub const fn uint(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Uint, default, about)
+        Flag::new(name, ValueKind::Uint, default, about)
     }
 }
 
 impl Flag<String> {
     pub const fn text(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Text, default, about)
+        Flag::new(name, ValueKind::Text, default, about)
     }
 }
 
 impl Flag<Vec<String>> {
     pub const fn texts(name: &'static str, default: &'static str, about: &'static str) -> Self {
-        Flag::new(name, Kind::Texts, default, about)
+        Flag::new(name, ValueKind::Texts, default, about)
     }
 }
 

@@ -3,7 +3,7 @@
 //! Source: cobra 1.10.2 command.go (defaultUsageFunc), pflag 1.0.10 flag.go (FlagUsages).
 
 use super::find::Path;
-use super::spec::{FlagSpec, Group, Kind, Spec};
+use super::spec::{FlagSpec, Group, Spec, ValueKind};
 
 /// The output of `--help`.
 pub fn help(program: &str, path: &Path) -> String {
@@ -101,9 +101,9 @@ fn head(flag: &FlagSpec) -> String {
 
 fn tail(flag: &FlagSpec) -> String {
     let default = match (flag.kind, flag.default) {
-        (_, "" | "0" | "false") if flag.kind != Kind::Text || flag.default.is_empty() => String::new(),
-        (Kind::Text, default) => format!(" (default \"{default}\")"),
-        (Kind::Texts, default) => format!(" (default [{default}])"),
+        (_, "" | "0" | "false") if flag.kind != ValueKind::Text || flag.default.is_empty() => String::new(),
+        (ValueKind::Text, default) => format!(" (default \"{default}\")"),
+        (ValueKind::Texts, default) => format!(" (default [{default}])"),
         (_, default) => format!(" (default {default})"),
     };
     format!("{}{default}", flag.about)

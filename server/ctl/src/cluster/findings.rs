@@ -11,7 +11,7 @@ use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
 
 use super::overview::{MemberView, Overview};
-use super::past::Past;
+use super::past::MembersPast;
 use super::probe::{Probe, ProbeError};
 use super::problem::Problem;
 use super::split::{self, Look, Side};
@@ -45,7 +45,7 @@ impl Examination {
     pub fn new(
         mut overview: Overview,
         look: &Look,
-        past: &Past,
+        past: &MembersPast,
         of_data: Findings,
         given: &[String],
     ) -> Examination {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_client::CallError;
 use holdfast_incident::event::{CampaignReason, Run};
-use holdfast_incident::{Entry, Event, words};
+use holdfast_incident::{TimelineEntry, TimelineEvent, words};
 
 use super::etcd_move::EtcdMove;
 use super::findings::Findings;
@@ -31,9 +31,9 @@ const FIRST_TERM: u64 = 2;
 
 /// What is known about the past of the members that respond.
 #[derive(Default)]
-pub struct Past {
+pub struct MembersPast {
     /// The times of the entries count from the response, so they are negative.
-    pub timelines: BTreeMap<u64, Vec<Entry>>,
+    pub timelines: BTreeMap<u64, Vec<TimelineEntry>>,
     /// They are read only if a timeline is missing.
     pub counters: BTreeMap<u64, Counters>,
     /// The members without a timeline, with the reason.
@@ -71,12 +71,12 @@ enum Unproven {
     RecentStart { uptime_ms: i64 },
 }
 
-impl Past {
+impl MembersPast {
     /// The current run of each member that has a timeline.
     pub fn runs(&self) -> impl Iterator<Item = (u64, &Run)> {
         self.timelines.iter().filter_map(|(id, entries)| {
             entries.iter().rev().find_map(|entry| match &entry.event {
-                Event::Started(run) => Some((*id, &**run)),
+                TimelineEvent::Started(run) => Some((*id, &**run)),
                 _ => None,
             })
         })
@@ -126,15 +126,15 @@ impl Past {
             // A start of the observer begins with failed connections too, so only those count that had been open.
             let mut is_open = false;
             let losses = entries.iter().filter(|entry| match entry.event {
-                Event::Started(_) => {
+                TimelineEvent::Started(_) => {
                     is_open = false;
                     false
                 }
-                Event::Reconnected { member } if member == id => {
+                TimelineEvent::Reconnected { member } if member == id => {
                     is_open = true;
                     false
                 }
-                Event::Disconnected { member, .. } if member == id => std::mem::take(&mut is_open),
+                TimelineEvent::Disconnected { member, .. } if member == id => std::mem::take(&mut is_open),
                 _ => false,
             });
             // The first loss of a run has no reconnection before it.
@@ -196,14 +196,14 @@ impl Past {
         let current_run = |id: u64| {
             let reading = overview.members.iter().find(|view| view.member.id == id)?.reading.as_ref().ok()?;
             let entries = self.timelines.get(&id).filter(|_| reading.status.leader != 0)?;
-            let start = entries.iter().rposition(|entry| matches!(entry.event, Event::Started(_)))?;
+            let start = entries.iter().rposition(|entry| matches!(entry.event, TimelineEvent::Started(_)))?;
             Some(&entries[start..])
         };
         let mut silent_since: BTreeMap<u64, i64> = BTreeMap::new();
         for entry in current_run(id)? {
             match entry.event {
-                Event::Silent { member, ms } => drop(silent_since.insert(member, entry.at_ms - ms)),
-                Event::Heard { member, .. } => drop(silent_since.remove(&member)),
+                TimelineEvent::Silent { member, ms } => drop(silent_since.insert(member, entry.at_ms - ms)),
+                TimelineEvent::Heard { member, .. } => drop(silent_since.remove(&member)),
                 _ => {}
             }
         }
@@ -231,12 +231,14 @@ impl Past {
             let mut is_unplanned = false;
             for entry in entries {
                 match entry.event {
-                    Event::Started(_) => (has_had_leader, is_unplanned) = (false, false),
-                    Event::Leader { leader: Some(_), .. } => has_had_leader = true,
-                    Event::Campaign { reason, .. } => {
+                    TimelineEvent::Started(_) => (has_had_leader, is_unplanned) = (false, false),
+                    TimelineEvent::Leader { leader: Some(_), .. } => has_had_leader = true,
+                    TimelineEvent::Campaign { reason, .. } => {
                         is_unplanned = has_had_leader && reason == CampaignReason::Timeout;
                     }
-                    Event::Elected { .. } if std::mem::take(&mut is_unplanned) => times.push(entry.at_ms),
+                    TimelineEvent::Elected { .. } if std::mem::take(&mut is_unplanned) => {
+                        times.push(entry.at_ms)
+                    }
                     _ => {}
                 }
             }
@@ -252,19 +254,19 @@ impl Past {
 }
 
 /// The restarts in the timeline of a member, if they are a loop.
-fn restarts(entries: &[Entry]) -> Option<String> {
+fn restarts(entries: &[TimelineEntry]) -> Option<String> {
     let mut starts = Vec::new();
     let mut crashes = Vec::new();
     let mut has_shut_down = None;
     let mut last_failure = None;
-    for Entry { at_ms, event, .. } in entries {
+    for TimelineEntry { at_ms, event, .. } in entries {
         match event {
-            Event::Started(_) => {
+            TimelineEvent::Started(_) => {
                 let earlier_run = has_shut_down.replace(false);
                 starts.extend(earlier_run.map(|_| *at_ms));
                 crashes.extend((earlier_run == Some(false)).then_some(*at_ms));
             }
-            Event::Stopped { failure } => {
+            TimelineEvent::Stopped { failure } => {
                 has_shut_down = Some(failure.is_none());
                 last_failure = failure.as_ref().filter(|_| *at_ms >= -WINDOW_MS).or(last_failure);
             }

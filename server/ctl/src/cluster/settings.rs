@@ -7,7 +7,7 @@ use holdfast_incident::words::printable;
 
 use super::findings::Findings;
 use super::overview::Overview;
-use super::past::{Past, TimelineLack};
+use super::past::{MembersPast, TimelineLack};
 use super::problem::Problem;
 
 const NEEDLESS_ELECTIONS: &str = "A member may start an election while the leader works";
@@ -46,7 +46,7 @@ const SETTINGS: [Setting; 10] = [
     },
 ];
 
-pub fn compare(overview: &Overview, past: &Past) -> Findings {
+pub fn compare(overview: &Overview, past: &MembersPast) -> Findings {
     let difference = |Setting { name, flag, harm }: &Setting| {
         let mut members_by_value: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (id, value) in past.runs().filter_map(|(id, run)| Some((id, value_of(run, name)?))) {

@@ -8,16 +8,16 @@ use holdfast_api::proto::holdfast::v1::MemberReport;
 use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::event::{CampaignReason, Run};
-use holdfast_incident::{Entry, Event};
+use holdfast_incident::{TimelineEntry, TimelineEvent};
 
 use super::findings::{self, Findings};
 use super::hashes::{Round, Rounds};
 use super::overview::Overview;
-use super::past::{Counters, Past, TimelineLack};
+use super::past::{Counters, MembersPast, TimelineLack};
 use super::probe::{Probe, Software};
 use super::settings;
 use super::split::{self, Look, Side};
-use super::witness::{Read, Witness};
+use super::witness::{QuorumRead, Witness};
 
 /// An endpoint, as `ADDRESS ID MEMBERS LEADER TERM REVISION`. Each id is a digit. With the leader 0, there is no read.
 /// The log has ten entries more than the revision.
@@ -59,7 +59,7 @@ fn witness(text: &str) -> Witness {
         };
         witness.members = Some(members.chars().map(member).collect());
         witness.read =
-            (status.leader != 0).then_some(Ok(Read { took: Duration::ZERO, status: Some(status) }));
+            (status.leader != 0).then_some(Ok(QuorumRead { took: Duration::ZERO, status: Some(status) }));
     }
     witness
 }
@@ -166,7 +166,7 @@ fn proxy_that_hides_the_members_is_no_healthy_cluster() {
 fn reads_that_are_slow_or_fail_are_reported() {
     let (overview, mut shown) = healthy();
     assert_eq!(kinds(&findings::reads(&overview, &shown, None)), []);
-    shown.witnesses[1].read = Some(Ok(Read { took: Duration::from_millis(800), status: None }));
+    shown.witnesses[1].read = Some(Ok(QuorumRead { took: Duration::from_millis(800), status: None }));
     shown.witnesses[2].read = Some(Err(CallError::Own("no response within 2s".to_owned())));
     shown.witnesses.push(witness("d 1 123 0 2 20"));
     let found = |heartbeat| kinds(&findings::reads(&overview, &shown, heartbeat));
@@ -215,26 +215,30 @@ fn data_is_equal_different_or_said_to_be_unknown() {
 }
 
 /// A timeline. Each word is a letter for the event, and its age in seconds. Events with another member are about m3.
-fn timeline(text: &str) -> Vec<Entry> {
+fn timeline(text: &str) -> Vec<TimelineEntry> {
     let entry = |word: &str| {
         let (letter, age_s) = word.split_at(1);
         let at_ms = -1000 * age_s.parse::<i64>().expect("a number");
         let events = match letter {
-            "s" => vec![Event::Started(Box::default())],
-            "x" => vec![Event::Stopped { failure: None }],
-            "f" => vec![Event::Stopped { failure: Some("the disk is full".to_owned()) }],
-            "d" => vec![Event::Disconnected { member: 3, why: String::new() }],
-            "r" => vec![Event::Reconnected { member: 3 }],
-            "q" => vec![Event::Silent { member: 3, ms: 800 }],
-            "h" => vec![Event::Heard { member: 3, ms: 900 }],
+            "s" => vec![TimelineEvent::Started(Box::default())],
+            "x" => vec![TimelineEvent::Stopped { failure: None }],
+            "f" => vec![TimelineEvent::Stopped { failure: Some("the disk is full".to_owned()) }],
+            "d" => vec![TimelineEvent::Disconnected { member: 3, why: String::new() }],
+            "r" => vec![TimelineEvent::Reconnected { member: 3 }],
+            "q" => vec![TimelineEvent::Silent { member: 3, ms: 800 }],
+            "h" => vec![TimelineEvent::Heard { member: 3, ms: 900 }],
             _ => {
                 let reason = if letter == "e" { CampaignReason::Timeout } else { CampaignReason::Transfer };
                 let votes = Vec::new();
-                let before = Event::Leader { term: 1, leader: Some(2) };
-                vec![before, Event::Campaign { term: 2, reason }, Event::Elected { term: 2, votes }]
+                let before = TimelineEvent::Leader { term: 1, leader: Some(2) };
+                vec![
+                    before,
+                    TimelineEvent::Campaign { term: 2, reason },
+                    TimelineEvent::Elected { term: 2, votes },
+                ]
             }
         };
-        events.into_iter().map(move |event| Entry::new(at_ms, event))
+        events.into_iter().map(move |event| TimelineEntry::new(at_ms, event))
     };
     text.split(' ').flat_map(entry).collect()
 }
@@ -262,7 +266,7 @@ fn series_of_faults_differ_from_maintenance() {
     ] {
         let responding = if of_m3.is_some() { 3 } else { 2 };
         let (overview, ..) = look(HEALTHY[..responding].iter().copied().map(witness).collect());
-        let mut past = Past::default();
+        let mut past = MembersPast::default();
         past.timelines.extend([(1, timeline(of_m1)), (2, timeline("s9000"))]);
         past.timelines.extend(of_m3.map(|text| (3, timeline(text))));
         let texts: Vec<String> = past.findings(&overview).problems.into_iter().map(|it| it.text).collect();
@@ -291,7 +295,7 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
             );
             (id, Counters::parse(&metrics, 10_000_000).expect("it has the start"))
         };
-        let mut past = Past::default();
+        let mut past = MembersPast::default();
         past.counters = (1..).zip(uptimes_s).map(counters).collect();
         past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, TimelineLack::NotKept)));
         let findings = past.findings(&overview);
@@ -314,9 +318,9 @@ fn settings_differ_only_between_current_runs_that_record_them() {
         let mut run = Run::default();
         run.election_ms = election_ms;
         run.settings.extend(learners_max.map(|count| ("max-learners".to_owned(), count.to_owned())));
-        Entry::new(0, Event::Started(Box::new(run)))
+        TimelineEntry::new(0, TimelineEvent::Started(Box::new(run)))
     };
-    let mut past = Past::default();
+    let mut past = MembersPast::default();
     past.timelines.insert(1, vec![start(1000, Some("2")), start(1000, Some("1"))]);
     past.timelines.insert(2, vec![start(1000, None)]);
     past.timelines.insert(3, vec![start(500, Some("1"))]);

@@ -23,12 +23,12 @@ pub struct Witness {
     /// Sorted by id. `None`: the endpoint has not listed them; a learner never does.
     pub members: Option<Vec<pb::Member>>,
     /// `None`: it was not tried, because the member is a learner or knows no leader.
-    pub read: Option<Result<Read, CallError>>,
+    pub read: Option<Result<QuorumRead, CallError>>,
 }
 
 /// A linearizable read, which proves that the member reaches a majority of its cluster.
 #[derive(Clone)]
-pub struct Read {
+pub struct QuorumRead {
     /// Without the way between this machine and the member.
     pub took: Duration,
     /// The status after the read. `None`: a proxy has passed the two requests to different members.
@@ -43,7 +43,7 @@ impl Witness {
         Ok(Witness { probe, status, header, is_given, members: None, read: None })
     }
 
-    pub fn confirmed(&self) -> Option<&Read> {
+    pub fn confirmed(&self) -> Option<&QuorumRead> {
         self.read.as_ref()?.as_ref().ok()
     }
 

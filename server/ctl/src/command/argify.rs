@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStringExt as _;
 
 use holdfast_api::go::quote::unquote_prefix;
 
-use crate::exit::{Code, Exit};
+use crate::exit::{Exit, ExitKind};
 
 /// Splits a line into arguments. Errors: an escape that Go does not support.
 pub fn argify(line: &str) -> Result<Vec<OsString>, Exit> {
@@ -16,7 +16,7 @@ pub fn argify(line: &str) -> Result<Vec<OsString>, Exit> {
     while let Some(first) = rest.chars().next() {
         if let Some((raw, after)) = double_quoted(rest) {
             let (bytes, _) = unquote_prefix(raw)
-                .ok_or_else(|| Exit::new(Code::InvalidInput, "invalid syntax in quoted string"))?;
+                .ok_or_else(|| Exit::new(ExitKind::InvalidInput, "invalid syntax in quoted string"))?;
             words.push(OsString::from_vec(bytes));
             rest = after;
         } else if let Some((word, after)) = rest.strip_prefix('\'').and_then(|rest| rest.split_once('\'')) {

@@ -10,11 +10,11 @@ use std::time::Duration;
 use holdfast_api::proto::holdfast::v1::TrailEntry;
 
 use self::file::TrailFile;
-use self::source::Source;
+use self::source::TrailSource;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::output::{Format, print, print_error_line};
 use crate::signals::Signals;
 
@@ -69,7 +69,7 @@ async fn audit(parsed: &ParsedArgs) -> CommandResult {
         );
     }
 
-    let source = Source::new(config, globals::timeouts(parsed), parsed.get(ONCE));
+    let source = TrailSource::new(config, globals::timeouts(parsed), parsed.get(ONCE));
 
     // Lines are written without a suspension, so a signal never ends the command in the middle of one.
     tokio::select! {
@@ -92,12 +92,12 @@ fn check_arguments(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments("audit command needs a --command-timeout above 0"));
     }
     if !matches!(parsed.printer()?.format, Format::Simple | Format::Json) {
-        return Err(Exit::new(Code::BadFeature, "audit has only the JSON output format"));
+        return Err(Exit::new(ExitKind::BadFeature, "audit has only the JSON output format"));
     }
     Ok(())
 }
 
-async fn follow(parsed: &ParsedArgs, mut source: Source, mut file: Option<TrailFile>) -> CommandResult {
+async fn follow(parsed: &ParsedArgs, mut source: TrailSource, mut file: Option<TrailFile>) -> CommandResult {
     let mut position = file.as_ref().map_or_else(|| parsed.get(AFTER), |file| file.position().to_owned());
     let mut first_revision = None;
     loop {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit, bad_connection};
+use crate::exit::{CommandResult, Exit, ExitKind, bad_connection};
 use crate::output::print_line;
 
 /// Timeout of each request that cleans up.
@@ -40,7 +40,7 @@ fn load(parsed: &ParsedArgs) -> Result<usize, Exit> {
         "m" | "medium" => Ok(1),
         "l" | "large" => Ok(2),
         "xl" | "xLarge" => Ok(3),
-        other => Err(Exit::new(Code::BadFeature, format!("unknown load option {other}"))),
+        other => Err(Exit::new(ExitKind::BadFeature, format!("unknown load option {other}"))),
     }
 }
 
@@ -60,7 +60,7 @@ async fn check_no_keys(client: &Client, prefix: &str, quote: &str) -> CommandRes
         "prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first, but only if an \
          earlier check has left them; otherwise choose another --prefix"
     );
-    Err(Exit::new(Code::InvalidInput, text))
+    Err(Exit::new(ExitKind::InvalidInput, text))
 }
 
 /// Deletes the keys of the check. Returns the revision of the deletion.

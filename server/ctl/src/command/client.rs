@@ -10,7 +10,7 @@ use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit, bad_connection};
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 use crate::read::top::live::{Disconnection, ask_members};
 
 const FOR: Flag<Duration> = Flag::duration("for", "10m0s", "how long the client is blocked, at most a week");
@@ -63,7 +63,7 @@ async fn send(parsed: &ParsedArgs, request: DisconnectRequest) -> CommandResult 
     let printer = parsed.printer()?;
     let timeouts = globals::timeouts(parsed);
     let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
-    let overview = Observer::new(client.clone(), timeouts).locate().await?;
+    let overview = ClusterReader::new(client.clone(), timeouts).locate().await?;
 
     let members = ask_members(&client, &overview, timeouts.call, |channel| {
         let request = client.request(request.clone());

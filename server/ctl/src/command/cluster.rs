@@ -10,7 +10,7 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::cluster::{findings, hashes};
 use crate::exit::{CommandResult, Exit, bad_connection};
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 
 const WATCH: Flag<u64> =
     Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2");
@@ -42,7 +42,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     let client = Client::connect_to_any(config).await.map_err(bad_connection)?;
-    let mut observer = Observer::new(client, globals::timeouts(parsed));
+    let mut observer = ClusterReader::new(client, globals::timeouts(parsed));
     observer.hashed_bytes_max = hashes::BYTES_MAX;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {

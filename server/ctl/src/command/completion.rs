@@ -8,7 +8,7 @@ use clap_complete::{Shell, generate};
 
 use crate::cli::parse::argument;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::cli::spec::{FlagSpec, Group, Kind, Spec};
+use crate::cli::spec::{FlagSpec, Group, Spec, ValueKind};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print, print_error_line};
 
@@ -84,7 +84,7 @@ fn tree(spec: &'static Spec, words: &str) -> Command {
         let arg =
             argument(flag).global(spec.flags_persist).help_heading(spec.flags_persist.then_some(COMMON));
         let arg = match flag.kind {
-            Kind::Text if !flag.values.is_empty() => arg.value_parser(flag.values.to_vec()),
+            ValueKind::Text if !flag.values.is_empty() => arg.value_parser(flag.values.to_vec()),
             _ => arg,
         };
         if ["", "0", "false"].contains(&flag.default) { arg } else { arg.default_value(flag.default) }

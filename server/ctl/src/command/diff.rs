@@ -7,7 +7,7 @@ use holdfast_client::keys::prefix_range;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::output::{Changed, Difference};
+use crate::output::{Changed, RevisionDifference};
 use crate::read::diff::{at, compare_page};
 
 const PREFIX: Flag<bool> = Flag::bool("prefix", "compare all keys that start with <key>");
@@ -58,7 +58,7 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
         }
         match page.next {
             Some(next) => range.key = next,
-            None => return printer.print(&Difference { header: page.header, changes }),
+            None => return printer.print(&RevisionDifference { header: page.header, changes }),
         }
     }
 }

@@ -9,7 +9,7 @@ use pb::range_request::{SortOrder, SortTarget};
 use super::journal::revision_at;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::output::Format;
 
 const ORDERS: &[&str] = &["ASCEND", "DESCEND"];
@@ -159,7 +159,7 @@ pub fn is_serializable(consistency: &str) -> Result<bool, Exit> {
         "l" => Ok(false),
         other => {
             let text = format!("unknown consistency flag {}", quoted(other.as_bytes()));
-            Err(Exit::new(Code::BadFeature, text))
+            Err(Exit::new(ExitKind::BadFeature, text))
         }
     }
 }
@@ -172,7 +172,7 @@ fn order(parsed: &ParsedArgs) -> Result<SortOrder, Exit> {
         "ASCEND" if target(parsed)? == SortTarget::Key => Ok(SortOrder::None),
         "ASCEND" => Ok(SortOrder::Ascend),
         "DESCEND" => Ok(SortOrder::Descend),
-        _ => Err(Exit::new(Code::BadFeature, format!("bad sort order {text}"))),
+        _ => Err(Exit::new(ExitKind::BadFeature, format!("bad sort order {text}"))),
     }
 }
 
@@ -184,7 +184,7 @@ fn target(parsed: &ParsedArgs) -> Result<SortTarget, Exit> {
         "MODIFY" => Ok(SortTarget::Mod),
         "VALUE" => Ok(SortTarget::Value),
         "VERSION" => Ok(SortTarget::Version),
-        _ => Err(Exit::new(Code::BadFeature, format!("bad sort target {text}"))),
+        _ => Err(Exit::new(ExitKind::BadFeature, format!("bad sort target {text}"))),
     }
 }
 
@@ -194,7 +194,7 @@ fn bound(parsed: &ParsedArgs, name: &str, min: Flag<i64>, max: Flag<i64>) -> Res
     let max = parsed.get(max);
     if max > 0 && min > max {
         let text = format!("getMin{name}(={min}) > getMax{name}(={max})");
-        return Err(Exit::new(Code::BadFeature, text));
+        return Err(Exit::new(ExitKind::BadFeature, text));
     }
     Ok(max.max(0))
 }

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use chrono::Utc;
 use holdfast_api::go::system::error_text;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::why::{self, WhyAnswer};
 use holdfast_incident::{Incident, file, page, scenario};
 
 use crate::cli::globals;
@@ -169,7 +169,7 @@ fn write(path: &Path, text: &str) -> CommandResult {
 /// A saved incident with its answers, the most likely one first.
 struct Saved {
     incident: Incident,
-    answers: Vec<Answer>,
+    answers: Vec<WhyAnswer>,
     warnings: Vec<String>,
 }
 

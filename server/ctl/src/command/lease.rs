@@ -5,8 +5,8 @@ use holdfast_api::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
-use crate::output::{Format, Renewed, Revoked, hex16, print_line};
+use crate::exit::{CommandResult, Exit, ExitKind};
+use crate::output::{Format, Renewed, RevokedLease, hex16, print_line};
 
 pub static SPEC: Spec = Spec::holder(
     "lease <subcommand>",
@@ -64,7 +64,7 @@ async fn revoke(parsed: &ParsedArgs) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
     let response = client.lease_revoke(pb::LeaseRevokeRequest { id }).await;
     let response = response.map_err(|error| Exit::error(format!("failed to revoke lease ({error})")))?;
-    printer.print(&Revoked { id, response })
+    printer.print(&RevokedLease { id, response })
 }
 
 async fn time_to_live(parsed: &ParsedArgs) -> CommandResult {
@@ -76,7 +76,7 @@ async fn time_to_live(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn bad_connection(error: impl std::fmt::Display) -> Exit {
-    Exit::new(Code::BadConnection, error)
+    Exit::new(ExitKind::BadConnection, error)
 }
 
 async fn list(parsed: &ParsedArgs) -> CommandResult {

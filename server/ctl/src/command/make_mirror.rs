@@ -148,7 +148,7 @@ fn destination_config(parsed: &ParsedArgs, destination: &str) -> Result<Config, 
         keepalive_timeout: parsed.get(globals::KEEPALIVE_TIMEOUT),
         send_bytes_max: bytes(globals::MAX_REQUEST_BYTES),
         receive_bytes_max: bytes(globals::MAX_RECV_BYTES),
-        tls: tls::Config::new(&flags).map_err(Exit::arguments)?.map(Arc::new),
+        tls: tls::ClientTls::new(&flags).map_err(Exit::arguments)?.map(Arc::new),
         identity: globals::named(parsed.get(DEST_USER), parsed.get(DEST_PASSWORD), prompt)?,
     })
 }

@@ -19,7 +19,7 @@ use crate::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::go::json;
 use crate::output::{print_error_line, print_line};
 use crate::read::moment;
@@ -130,7 +130,7 @@ fn check_flags(parsed: &ParsedArgs, goal: Goal) -> CommandResult {
     }
     if parsed.get(globals::WRITE_OUT) != "simple" && !prints_json(parsed) {
         return Err(Exit::new(
-            Code::BadFeature,
+            ExitKind::BadFeature,
             "revert has only the simple output format, and JSON with --dry-run",
         ));
     }

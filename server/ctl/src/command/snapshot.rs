@@ -29,7 +29,7 @@ use crate::archive::{ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, i
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::output::{print_error_line, print_line};
 
 /// The filename that stands for standard output.
@@ -257,7 +257,7 @@ async fn write_to_stdout(download: &Download) -> CommandResult {
 
 /// The error for whatever ends a snapshot early; etcdctl has the same exit code.
 fn interrupted(text: impl std::fmt::Display) -> Exit {
-    Exit::new(Code::Interrupted, text)
+    Exit::new(ExitKind::Interrupted, text)
 }
 
 fn not_written(why: impl std::fmt::Display) -> Exit {

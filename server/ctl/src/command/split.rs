@@ -20,10 +20,10 @@ use std::path::Path;
 
 use holdfast_client::Client;
 
-use self::pair::{Found, Pair};
+use self::pair::{FoundSides, Pair};
 use self::report::{NoSplit, SplitReport};
-pub use self::stopped::Directory;
-use self::unread::{Unread, with_login_advice};
+pub use self::stopped::StoppedSide;
+use self::unread::{UnreadEndpoint, with_login_advice};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
@@ -91,7 +91,7 @@ async fn connect(parsed: &ParsedArgs) -> Result<Client, Exit> {
 pub async fn explain(
     parsed: &ParsedArgs,
     client: Option<Client>,
-    directories: Vec<Directory>,
+    directories: Vec<StoppedSide>,
 ) -> CommandResult {
     let printer = parsed.printer()?;
     let (found, unread) = pair::find(parsed, client, directories).await?;
@@ -100,8 +100,8 @@ pub async fn explain(
         if unread.is_empty() { Ok(()) } else { Err(Exit::silent(1)) }
     };
     let sources = match found {
-        Found::One(description) => return no_split(description),
-        Found::Two(sources) => *sources,
+        FoundSides::One(description) => return no_split(description),
+        FoundSides::Two(sources) => *sources,
     };
 
     let limit = match parsed.get(LIMIT) {
@@ -120,7 +120,7 @@ pub async fn save(
     parsed: &ParsedArgs,
     path: &Path,
     client: Option<Client>,
-    directories: Vec<Directory>,
+    directories: Vec<StoppedSide>,
 ) -> CommandResult {
     let from = parsed.get(FROM);
     if from.is_empty() {
@@ -135,8 +135,8 @@ pub async fn save(
 
     let (found, unread) = pair::find(parsed, client, directories).await?;
     let sources = match found {
-        Found::One(description) => return Err(only_one_side(&description, &unread)),
-        Found::Two(sources) => *sources,
+        FoundSides::One(description) => return Err(only_one_side(&description, &unread)),
+        FoundSides::Two(sources) => *sources,
     };
     let Some(going) = sources.iter().position(|source| source.is_named(&from)) else {
         let [first, second] = sources.map(|source| source.description);
@@ -153,7 +153,7 @@ pub async fn save(
     }
 }
 
-fn only_one_side(description: &str, unread: &[Unread]) -> Exit {
+fn only_one_side(description: &str, unread: &[UnreadEndpoint]) -> Exit {
     Exit::error(format!(
         "only one side was found: {description}; name both sides{}",
         unread::as_cause(unread)

@@ -10,7 +10,7 @@ use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit, bad_connection};
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 use crate::read::top::live::Live;
 use crate::read::top::read;
 
@@ -46,7 +46,7 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let printer = parsed.printer()?;
     let timeouts = globals::timeouts(parsed);
     let client = Client::connect(config).await.map_err(bad_connection)?;
-    let mut observer = Observer::new(client.clone(), timeouts);
+    let mut observer = ClusterReader::new(client.clone(), timeouts);
     let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
     let interval = Duration::from_secs(parsed.get(WATCH));
     if interval.is_zero() {

@@ -14,7 +14,7 @@ use crate::cli::find::Path;
 use crate::cli::parse;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::output::print_line;
 use crate::terminal;
 
@@ -64,7 +64,7 @@ async fn txn(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn invalid(text: impl std::fmt::Display) -> Exit {
-    Exit::new(Code::InvalidInput, text)
+    Exit::new(ExitKind::InvalidInput, text)
 }
 
 /// The input, from a terminal or from a file.

@@ -16,7 +16,7 @@ use super::argify::argify;
 use crate::cli::parse;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, ExitKind};
 use crate::output::{Printer, event_kind, print_error_line, print_line};
 
 const INTERACTIVE: Flag<bool> = Flag::bool(
@@ -92,12 +92,12 @@ async fn watch(parsed: &ParsedArgs) -> CommandResult {
     let (client, printer) = parsed.connect_to_stay().await?;
     let request = request(parsed, &asked.words).map_err(Exit::arguments)?;
     // A broken stream is opened again, but the first connection must succeed.
-    client.channel().await.map_err(|error| Exit::new(Code::BadConnection, error))?;
+    client.channel().await.map_err(|error| Exit::new(ExitKind::BadConnection, error))?;
     let mut watcher = Watcher::new(&client, request).requiring_leader();
     while let Some(update) = watcher.next().await {
         show(&update, printer, &asked.command).await?;
     }
-    Err(Exit::new(Code::Interrupted, "watch is canceled by the server"))
+    Err(Exit::new(ExitKind::Interrupted, "watch is canceled by the server"))
 }
 
 /// `words`: all arguments that are not flags, including those of the command.
@@ -224,7 +224,7 @@ async fn interactive(parsed: &ParsedArgs, environment: &Environment) -> CommandR
 }
 
 fn line_error(why: &str) -> Exit {
-    Exit::new(Code::InvalidInput, format!("error reading watch request line: {why}"))
+    Exit::new(ExitKind::InvalidInput, format!("error reading watch request line: {why}"))
 }
 
 /// Requests the current revision for all watches. Even if there are none, the connection must succeed.

@@ -4,7 +4,7 @@
 use chrono::Utc;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::Client;
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::why::{self, WhyAnswer};
 use tokio::join;
 
 use crate::cli::globals;
@@ -66,7 +66,7 @@ async fn leader(parsed: &ParsedArgs) -> CommandResult {
 /// Prints an answer about one history. If the endpoints belong to several, a warning says which one that is.
 async fn print_answer(
     parsed: &ParsedArgs,
-    explain: impl AsyncFn(&Client, Timeouts) -> Result<Answer, IncidentError>,
+    explain: impl AsyncFn(&Client, Timeouts) -> Result<WhyAnswer, IncidentError>,
 ) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
     let timeouts = globals::timeouts(parsed);

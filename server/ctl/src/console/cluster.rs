@@ -8,13 +8,13 @@ use holdfast_client::page::page;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
-use super::failure::Failure;
+use super::failure::ConsoleFailure;
 use super::{Answer, Console};
 use crate::cluster::etcd_move::EtcdMove;
 use crate::cluster::findings::Examination;
 use crate::cluster::overview::{MemberView, Overview};
 use crate::read::Timeouts;
-use crate::read::observer::{ObserveError, Observer};
+use crate::read::observer::{ClusterReader, ObserveError};
 use crate::read::top;
 
 /// For this long, all tabs of the browser share one check of the members.
@@ -25,14 +25,14 @@ const SHARED_IN_LAB: Duration = Duration::from_millis(200);
 const USAGE_ROWS: usize = 10;
 
 /// The latest check of the members.
-pub struct Members {
-    observer: Observer,
+pub struct LatestCheck {
+    observer: ClusterReader,
     latest: Option<(Instant, Result<Examination, ObserveError>)>,
 }
 
-impl Members {
-    pub fn new(client: Client, timeouts: Timeouts) -> Members {
-        Members { observer: Observer::new(client, timeouts), latest: None }
+impl LatestCheck {
+    pub fn new(client: Client, timeouts: Timeouts) -> LatestCheck {
+        LatestCheck { observer: ClusterReader::new(client, timeouts), latest: None }
     }
 }
 
@@ -142,7 +142,7 @@ pub async fn usage(console: &Console, prefix: &[u8]) -> Answer {
     let overview = overview(console).await?;
     let top = top::read(&console.client, &overview, prefix.to_vec(), console.timeouts.call, USAGE_ROWS)
         .await
-        .map_err(Failure::of_history)?;
+        .map_err(ConsoleFailure::of_history)?;
     let tables = top.tables().into_iter().map(|table| json!({ "header": table.header, "rows": table.rows }));
     let limit =
         format!("The tables name only the largest prefixes and clients, at most {USAGE_ROWS} of each.");

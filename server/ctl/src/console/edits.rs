@@ -4,8 +4,8 @@ use holdfast_api::proto::etcdserverpb as pb;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::failure::Failure;
-use super::text::Name;
+use super::failure::ConsoleFailure;
+use super::text::EscapedName;
 use super::{Answer, Console, keys};
 use crate::undo::swap;
 
@@ -15,8 +15,8 @@ pub struct Editor<'a>(&'a Console);
 /// A new value for a key or, with the revision 0, a new key.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Put {
-    key: Name,
+pub struct KeyEdit {
+    key: EscapedName,
     value: String,
     mod_revision: i64,
     /// The `keys::digest` of what the user has seen.
@@ -26,7 +26,7 @@ pub struct Put {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Delete {
-    key: Name,
+    key: EscapedName,
     mod_revision: i64,
     digest: Option<String>,
     /// The user knows that the key has a lease.
@@ -35,9 +35,9 @@ pub struct Delete {
 }
 
 impl<'a> Editor<'a> {
-    pub fn new(console: &'a Console) -> Result<Editor<'a>, Failure> {
+    pub fn new(console: &'a Console) -> Result<Editor<'a>, ConsoleFailure> {
         if !console.may_write {
-            return Err(Failure::new("this console only reads; start it with --write"));
+            return Err(ConsoleFailure::new("this console only reads; start it with --write"));
         }
         Ok(Editor(console))
     }
@@ -47,7 +47,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Changes a key and keeps its lease, or creates it.
-    pub async fn put(&self, Put { key, value, mod_revision, digest }: Put) -> Answer {
+    pub async fn put(&self, KeyEdit { key, value, mod_revision, digest }: KeyEdit) -> Answer {
         if self.lease_if_unchanged(&key, mod_revision, digest).await?.is_none() {
             return Ok(json!({ "succeeded": false }));
         }
@@ -59,7 +59,7 @@ impl<'a> Editor<'a> {
     pub async fn delete(&self, Delete { key, mod_revision, digest, with_lease }: Delete) -> Answer {
         match self.lease_if_unchanged(&key, mod_revision, digest).await? {
             None => Ok(json!({ "succeeded": false })),
-            Some(lease) if lease != 0 && !with_lease => Err(Failure::new(
+            Some(lease) if lease != 0 && !with_lease => Err(ConsoleFailure::new(
                 "This key has a live lease, and may be a lock that a client holds. Nothing was deleted.",
             )),
             Some(_) => self.send(swap(&key, mod_revision, None)).await,
@@ -73,7 +73,7 @@ impl<'a> Editor<'a> {
         key: &[u8],
         mod_revision: i64,
         digest: Option<String>,
-    ) -> Result<Option<i64>, Failure> {
+    ) -> Result<Option<i64>, ConsoleFailure> {
         if mod_revision == 0 {
             return Ok(Some(0));
         }
@@ -83,7 +83,7 @@ impl<'a> Editor<'a> {
     }
 
     async fn send(&self, request: pb::TxnRequest) -> Answer {
-        let response = self.0.client().txn(request).await.map_err(Failure::of_write)?;
+        let response = self.0.client().txn(request).await.map_err(ConsoleFailure::of_write)?;
         Ok(json!({ "succeeded": response.succeeded }))
     }
 }

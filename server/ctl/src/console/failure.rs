@@ -10,24 +10,24 @@ use crate::read::observer::ObserveError;
 
 /// An error in the words of the command line, with advice.
 #[derive(Debug)]
-pub struct Failure {
+pub struct ConsoleFailure {
     error: String,
     advice: &'static str,
     /// Nothing is broken, but the cluster cannot do this.
     is_limit: bool,
 }
 
-impl Failure {
-    pub fn new(error: impl Into<String>) -> Failure {
-        Failure { error: error.into(), advice: "", is_limit: false }
+impl ConsoleFailure {
+    pub fn new(error: impl Into<String>) -> ConsoleFailure {
+        ConsoleFailure { error: error.into(), advice: "", is_limit: false }
     }
 
-    pub fn limit(error: impl Into<String>, advice: &'static str) -> Failure {
-        Failure { error: error.into(), advice, is_limit: true }
+    pub fn limit(error: impl Into<String>, advice: &'static str) -> ConsoleFailure {
+        ConsoleFailure { error: error.into(), advice, is_limit: true }
     }
 
     /// The failure of a write, which may have been applied unless the cluster has refused it.
-    pub fn of_write(error: CallError) -> Failure {
+    pub fn of_write(error: CallError) -> ConsoleFailure {
         let is_refused = match &error {
             CallError::Status { code: Code::Unavailable, .. } | CallError::Connection { .. } => {
                 error.is_unsent()
@@ -40,21 +40,27 @@ impl Failure {
         if is_refused {
             return error.into();
         }
-        Failure { advice: "It is unknown whether the cluster has applied this change.", ..error.into() }
+        ConsoleFailure {
+            advice: "It is unknown whether the cluster has applied this change.",
+            ..error.into()
+        }
     }
 
     /// The failure of a watch that the server has canceled. etcd's protocol has only a text for the reason.
-    pub fn of_canceled_watch(reason: String) -> Failure {
+    pub fn of_canceled_watch(reason: String) -> ConsoleFailure {
         let with_code =
             reason.strip_prefix("rpc error: code = ").and_then(|rest| rest.split_once(" desc = "));
         let text = with_code.map_or(&*reason, |(_, description)| description).to_owned();
-        Failure { advice: advice(&CallError::Status { code: Code::Unknown, text }), ..Failure::new(reason) }
+        ConsoleFailure {
+            advice: advice(&CallError::Status { code: Code::Unknown, text }),
+            ..ConsoleFailure::new(reason)
+        }
     }
 
     /// The failure of calls that read past changes. They pass on the reason for a canceled watch as `Own`.
-    pub fn of_history(error: CallError) -> Failure {
+    pub fn of_history(error: CallError) -> ConsoleFailure {
         match error {
-            CallError::Own(reason) => Failure::of_canceled_watch(reason),
+            CallError::Own(reason) => ConsoleFailure::of_canceled_watch(reason),
             error => error.into(),
         }
     }
@@ -64,25 +70,25 @@ impl Failure {
     }
 }
 
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
-        Failure { error: error.to_string(), advice: advice(&error), is_limit: false }
+impl From<CallError> for ConsoleFailure {
+    fn from(error: CallError) -> ConsoleFailure {
+        ConsoleFailure { error: error.to_string(), advice: advice(&error), is_limit: false }
     }
 }
 
-impl From<ObserveError> for Failure {
-    fn from(error: ObserveError) -> Failure {
+impl From<ObserveError> for ConsoleFailure {
+    fn from(error: ObserveError) -> ConsoleFailure {
         match error {
             ObserveError::Call(error) => error.into(),
-            ObserveError::NoResponse => Failure::new(error.to_string()),
+            ObserveError::NoResponse => ConsoleFailure::new(error.to_string()),
         }
     }
 }
 
 /// An `Exit` has only a text, and so gets no advice. The error of a call must arrive as a `CallError`.
-impl From<Exit> for Failure {
-    fn from(exit: Exit) -> Failure {
-        Failure::new(exit.text.unwrap_or_default())
+impl From<Exit> for ConsoleFailure {
+    fn from(exit: Exit) -> ConsoleFailure {
+        ConsoleFailure::new(exit.text.unwrap_or_default())
     }
 }
 
@@ -118,18 +124,22 @@ mod tests {
     #[test]
     fn a_canceled_watch_has_the_advice_of_its_refusal_but_not_of_one_that_it_quotes() {
         for error in Refusal::ALL.iter().copied().map(refused) {
-            assert_eq!(Failure::of_canceled_watch(error.to_string()).advice, advice(&error), "{error}");
+            assert_eq!(
+                ConsoleFailure::of_canceled_watch(error.to_string()).advice,
+                advice(&error),
+                "{error}"
+            );
             for quoting in [format!("\"{error}\" is no time"), format!("m1 does not respond: {error}")] {
-                assert_eq!(Failure::of_canceled_watch(quoting.clone()).advice, "", "{quoting}");
+                assert_eq!(ConsoleFailure::of_canceled_watch(quoting.clone()).advice, "", "{quoting}");
             }
         }
         let of_watch = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
-        assert!(Failure::of_canceled_watch(of_watch.to_owned()).advice.contains("lacks the right"));
+        assert!(ConsoleFailure::of_canceled_watch(of_watch.to_owned()).advice.contains("lacks the right"));
     }
 
     #[test]
     fn a_write_without_a_response_may_have_been_applied() {
-        let is_unknown = |error| Failure::of_write(error).advice.starts_with("It is unknown");
+        let is_unknown = |error| ConsoleFailure::of_write(error).advice.starts_with("It is unknown");
         assert!([CallError::TimedOut, broken(false), refused(Refusal::Timeout)].into_iter().all(is_unknown));
         assert!(![broken(true), refused(Refusal::PermissionDenied)].into_iter().any(is_unknown));
     }

@@ -6,11 +6,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::Utc;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::CallError;
-use holdfast_incident::{Event, Incident, page, why, words};
+use holdfast_incident::{Incident, TimelineEvent, page, why, words};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::failure::Failure;
+use super::failure::ConsoleFailure;
 use super::{Answer, Console};
 use crate::read::survey::{IncidentError, Survey};
 use crate::read::why::{explain_key, explain_lease, lease_id};
@@ -23,8 +23,8 @@ const EXPIRIES_MAX: usize = 20;
 const SELECTED_LEASES_MAX: usize = 10_000;
 
 /// The timelines with the leases that have expired since a time, and that time.
-async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure> {
-    let since_ms = parse_time(since, Utc::now()).map_err(|error| Failure::new(error.to_string()))?;
+async fn read(console: &Console, since: &str) -> Result<(Incident, i64), ConsoleFailure> {
+    let since_ms = parse_time(since, Utc::now()).map_err(|error| ConsoleFailure::new(error.to_string()))?;
     let request = TimelineRequest {
         expired_since_unix_ms: since_ms,
         expired_until_unix_ms: i64::MAX,
@@ -36,20 +36,21 @@ async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure
 }
 
 /// Distinguishes a server that keeps no timeline from members that do not respond.
-async fn advised<T>(console: &Console, result: Result<T, IncidentError>) -> Result<T, Failure> {
+async fn advised<T>(console: &Console, result: Result<T, IncidentError>) -> Result<T, ConsoleFailure> {
     let error = match result {
         Ok(found) => return Ok(found),
-        Err(IncidentError::Call(error)) => return Err(Failure::of_history(error)),
+        Err(IncidentError::Call(error)) => return Err(ConsoleFailure::of_history(error)),
         Err(error @ IncidentError::NoTimeline(_)) => error.to_string(),
     };
     Err(match console.client().timeline(&TimelineRequest::default()).await {
-        Err(CallError::Status { code: Code::Unimplemented, .. }) => {
-            Failure::limit(error, "Only Holdfast keeps a timeline of elections, faults and expired leases.")
-        }
+        Err(CallError::Status { code: Code::Unimplemented, .. }) => ConsoleFailure::limit(
+            error,
+            "Only Holdfast keeps a timeline of elections, faults and expired leases.",
+        ),
         Err(CallError::Status { code: Code::FailedPrecondition, .. }) => {
-            Failure::limit(error, "A member without a journal keeps no timeline.")
+            ConsoleFailure::limit(error, "A member without a journal keeps no timeline.")
         }
-        _ => Failure::new(error),
+        _ => ConsoleFailure::new(error),
     })
 }
 
@@ -96,7 +97,7 @@ pub async fn expiries(console: &Console) -> Answer {
     let mut listed = BTreeSet::new();
     let entries = incident.merged(since_ms, i64::MAX).into_iter().rev();
     let expiries = entries.filter_map(|(_, entry)| match &entry.event {
-        Event::LeaseEnded(end) if end.has_expired && listed.insert(end.index) => {
+        TimelineEvent::LeaseEnded(end) if end.has_expired && listed.insert(end.index) => {
             Some(json!({ "at": entry.at_ms, "lease": words::lease(end.lease), "keys": words::keys(end) }))
         }
         _ => None,
@@ -119,7 +120,7 @@ pub async fn why_key(console: &Console, key: &[u8]) -> Answer {
     Ok(explanation(&answer, incident.as_ref()))
 }
 
-fn explanation(answer: &why::Answer, incident: Option<&Incident>) -> Value {
+fn explanation(answer: &why::WhyAnswer, incident: Option<&Incident>) -> Value {
     let image = incident.and_then(|incident| page::image(incident, answer));
     json!({
         "at": answer.happened_at_ms(),

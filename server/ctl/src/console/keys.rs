@@ -14,8 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::failure::Failure;
-use super::text::{Name, digest_of, escaped, excerpt};
+use super::failure::ConsoleFailure;
+use super::text::{EscapedName, digest_of, escaped, excerpt};
 use super::{Answer, Console, kubernetes, stamps};
 use crate::read::stamps::change_of;
 use crate::undo::lock_name;
@@ -115,13 +115,16 @@ pub fn change(Event { kind, kv, .. }: &Event, before: &[u8]) -> Value {
 
 #[derive(Debug, Deserialize)]
 pub struct Watch {
-    prefix: Name,
+    prefix: EscapedName,
     /// The last revision that the page has seen; 0 at first.
     after: i64,
 }
 
 /// The changes of a prefix. The first update has none, and tells where the watch begins.
-pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item = Answer> + use<>, Failure> {
+pub async fn watch(
+    console: &Console,
+    watch: Watch,
+) -> Result<impl Stream<Item = Answer> + use<>, ConsoleFailure> {
     // This request also renews an expired token.
     let current = console.revision(&watch.prefix).await?;
     let after = if watch.after > 0 { watch.after } else { current };
@@ -141,7 +144,7 @@ pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item =
         };
         let answer = match next.error() {
             Some(_) if next.compact_revision > 0 => Ok(update(next.compact_revision, &[], true)),
-            Some(reason) => Err(Failure::of_canceled_watch(reason)),
+            Some(reason) => Err(ConsoleFailure::of_canceled_watch(reason)),
             None => {
                 Ok(update(next.events.last().map_or(0, |event| event.kv.mod_revision), &next.events, false))
             }

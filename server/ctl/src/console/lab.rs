@@ -7,7 +7,7 @@ use http::{Request, header};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::failure::Failure;
+use super::failure::ConsoleFailure;
 use super::{Answer, Console};
 use crate::exit::Exit;
 
@@ -23,7 +23,7 @@ pub async fn state(console: &Console) -> Answer {
 
 pub async fn inject(console: &Console, words: String) -> Answer {
     if !words.split(' ').next().is_some_and(|word| FAULTS.contains(&word)) {
-        return Err(Failure::new(format!("{words:?} is not a fault")));
+        return Err(ConsoleFailure::new(format!("{words:?} is not a fault")));
     }
     send(console, Request::post("/do"), words.into()).await
 }
@@ -36,7 +36,7 @@ async fn send(console: &Console, request: Builder, body: Bytes) -> Answer {
     let response = http_client::send(stream, request, RESPONSE_BYTES_MAX).await.map_err(Exit::error)?;
     let fields: Value = serde_json::from_slice(response.body()).map_err(Exit::error)?;
     match fields["error"].as_str() {
-        Some(error) => Err(Failure::new(error)),
+        Some(error) => Err(ConsoleFailure::new(error)),
         None => Ok(fields),
     }
 }

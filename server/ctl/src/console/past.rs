@@ -10,10 +10,10 @@ use holdfast_core::base::KeyValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::failure::Failure;
-use super::text::{Name, digest_of, escaped, excerpt};
+use super::failure::ConsoleFailure;
+use super::text::{EscapedName, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys, stamps};
-use crate::read::stamps::{Stamps, change, change_of};
+use crate::read::stamps::{FetchedStamps, change, change_of};
 use crate::read::{diff, history, moment};
 
 /// Number of changes on a page of a history.
@@ -21,24 +21,24 @@ const PAGE_CHANGES: usize = 30;
 
 /// The changes of a prefix between two revisions, from the key `start` on.
 #[derive(Debug, Deserialize)]
-pub struct Span {
-    prefix: Name,
-    start: Name,
+pub struct PrefixChanges {
+    prefix: EscapedName,
+    start: EscapedName,
     pub from: i64,
     pub to: i64,
 }
 
-impl Span {
+impl PrefixChanges {
     /// Errors: the span does not lead from one revision to a later one, so it cannot be undone.
-    pub fn check_fixed(&self) -> Result<(), Failure> {
+    pub fn check_fixed(&self) -> Result<(), ConsoleFailure> {
         if 0 < self.from && self.from < self.to {
             return Ok(());
         }
-        Err(Failure::new("a restore needs the two revisions of its comparison, the earlier one first"))
+        Err(ConsoleFailure::new("a restore needs the two revisions of its comparison, the earlier one first"))
     }
 
     pub fn advance(&mut self, start: &[u8]) {
-        self.start = Name(start.to_vec());
+        self.start = EscapedName(start.to_vec());
     }
 
     pub async fn first_page(&self, console: &Console) -> Result<diff::Page, CallError> {
@@ -88,18 +88,20 @@ pub async fn times(console: &Console, revisions: Vec<i64>) -> Vec<i64> {
 pub async fn revisions(console: &Console, prefix: &[u8], from: &str, to: &str) -> Answer {
     let revision = async |moment: &str| match moment.parse::<i64>() {
         Ok(revision @ 1..) => Ok(revision),
-        Ok(_) => Err(Failure::new("the first revision is 1")),
+        Ok(_) => Err(ConsoleFailure::new("the first revision is 1")),
         Err(_) if moment.is_empty() || moment == "now" => Ok(console.revision(prefix).await?),
         Err(_) => match console.client().revision_at(moment::revision_request(moment)?).await {
             Ok(response) => Ok(response.revision),
-            Err(error) => Err(moment::explanation(&error).map(Failure::new).unwrap_or_else(|| error.into())),
+            Err(error) => {
+                Err(moment::explanation(&error).map(ConsoleFailure::new).unwrap_or_else(|| error.into()))
+            }
         },
     };
     Ok(json!({ "from": revision(from.trim()).await?, "to": revision(to.trim()).await? }))
 }
 
 /// Counts the differences in the first page of a span, and describes `wanted` of them.
-pub async fn difference(console: &Console, span: &Span, wanted: usize) -> Answer {
+pub async fn difference(console: &Console, span: &PrefixChanges, wanted: usize) -> Answer {
     let page = span.first_page(console).await?;
     let stamps = last_changes(console, span, &page, wanted).await;
 
@@ -132,7 +134,12 @@ pub async fn difference(console: &Console, span: &Span, wanted: usize) -> Answer
 }
 
 /// The stamps of the last changes within a span, for the first `wanted` keys of a page.
-async fn last_changes(console: &Console, span: &Span, page: &diff::Page, wanted: usize) -> Option<Stamps> {
+async fn last_changes(
+    console: &Console,
+    span: &PrefixChanges,
+    page: &diff::Page,
+    wanted: usize,
+) -> Option<FetchedStamps> {
     let newest = page.header?.revision;
     let [from, to] = [span.from, span.to].map(|revision| if revision > 0 { revision } else { newest });
     let later_side = usize::from(from < to);

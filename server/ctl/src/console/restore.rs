@@ -10,8 +10,8 @@ use serde_json::json;
 
 use self::plan::KeyList;
 use super::edits::Editor;
-use super::failure::Failure;
-use super::past::{self, Span};
+use super::failure::ConsoleFailure;
+use super::past::{self, PrefixChanges};
 use super::text::escaped;
 use super::{Answer, Console, REQUESTS_AT_ONCE};
 use crate::read::diff;
@@ -20,8 +20,8 @@ use crate::undo::{CHANGED, LEASE_ENDED, Step, TOO_LARGE, Write};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Restore {
-    span: Span,
+pub struct PrefixRestore {
+    span: PrefixChanges,
     /// The `past::digest` of each page that the user has seen, from the start of the span on.
     digests: Option<Vec<String>>,
     /// Keys with a live lease are written too.
@@ -32,7 +32,7 @@ pub struct Restore {
     in_parts: bool,
 }
 
-impl Restore {
+impl PrefixRestore {
     pub async fn run(self, editor: &Editor<'_>) -> Answer {
         self.span.check_fixed()?;
         if self.in_parts { self.first_page(editor.console()).await } else { self.all(editor.console()).await }
@@ -64,7 +64,7 @@ impl Restore {
             self.span.advance(next);
         }
         let failed = |error| {
-            if is_too_large(&error) { too_large(error.to_string()) } else { Failure::of_write(error) }
+            if is_too_large(&error) { too_large(error.to_string()) } else { ConsoleFailure::of_write(error) }
         };
         let (revision, results) = if txns.is_empty() {
             (0, Vec::new())
@@ -80,7 +80,7 @@ impl Restore {
 
     async fn first_page(&self, console: &Console) -> Answer {
         let page = self.seen_page(console, 0).await?;
-        let writes = plan::steps(console, &page, self.span.from).map_err(Failure::from).map_ok(
+        let writes = plan::steps(console, &page, self.span.from).map_err(ConsoleFailure::from).map_ok(
             |(key, step)| async move {
                 let why = match self.permitted(step) {
                     Ok(write) => write_alone(console, write).await?,
@@ -100,10 +100,10 @@ impl Restore {
     }
 
     /// The page at the start of the span. Errors: the same revisions showed the user other changes.
-    async fn seen_page(&self, console: &Console, index: usize) -> Result<diff::Page, Failure> {
+    async fn seen_page(&self, console: &Console, index: usize) -> Result<diff::Page, ConsoleFailure> {
         let page = self.span.first_page(console).await?;
         if self.digests.as_ref().is_some_and(|seen| seen.get(index) != Some(&past::digest(&page))) {
-            return Err(Failure::new(
+            return Err(ConsoleFailure::new(
                 "The cluster has another history than in the comparison. It may have been replaced or restored.",
             ));
         }
@@ -138,15 +138,15 @@ fn outcome(
 }
 
 /// Returns why the key stays as it is, if it does.
-async fn write_alone(console: &Console, write: Write) -> Result<Option<&'static str>, Failure> {
+async fn write_alone(console: &Console, write: Write) -> Result<Option<&'static str>, ConsoleFailure> {
     match console.client().txn(write.txn()).await {
         Ok(response) => Ok((!response.succeeded).then_some(CHANGED)),
         Err(error) if error.is(Refusal::LeaseNotFound) => Ok(Some(LEASE_ENDED)),
         Err(error) if is_too_large(&error) => Ok(Some(TOO_LARGE)),
-        Err(error) => Err(Failure::of_write(error)),
+        Err(error) => Err(ConsoleFailure::of_write(error)),
     }
 }
 
-fn too_large(error: String) -> Failure {
-    Failure::limit(error, "This restore is too large for one transaction. Nothing was written.")
+fn too_large(error: String) -> ConsoleFailure {
+    ConsoleFailure::limit(error, "This restore is too large for one transaction. Nothing was written.")
 }

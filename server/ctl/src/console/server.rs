@@ -22,8 +22,8 @@ use subtle::ConstantTimeEq as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
 
-use super::failure::Failure;
-use super::question::Question;
+use super::failure::ConsoleFailure;
+use super::question::PageQuestion;
 use super::{Console, files, keys};
 use crate::exit::Exit;
 
@@ -120,16 +120,17 @@ impl Server {
         answered.unwrap_or_else(|failure| whole(JSON, format!("{}\n", failure.json())))
     }
 
-    async fn ask(&self, request: Request<Incoming>) -> Result<Response, Failure> {
-        let question: Question = read(request).await?;
+    async fn ask(&self, request: Request<Incoming>) -> Result<Response, ConsoleFailure> {
+        let question: PageQuestion = read(request).await?;
         Ok(whole(JSON, question.answer(&self.console).await?.to_string()))
     }
 
     /// Responds with a line of JSON for each update.
-    async fn watch(&self, request: Request<Incoming>) -> Result<Response, Failure> {
+    async fn watch(&self, request: Request<Incoming>) -> Result<Response, ConsoleFailure> {
         let updates = keys::watch(&self.console, read(request).await?).await?;
-        let lines = updates
-            .map(|update| Ok(Frame::data(format!("{}\n", update.unwrap_or_else(Failure::json)).into())));
+        let lines = updates.map(|update| {
+            Ok(Frame::data(format!("{}\n", update.unwrap_or_else(ConsoleFailure::json)).into()))
+        });
         Ok(response(JSON, Either::Right(StreamBody::new(lines.boxed_local()))))
     }
 }

@@ -16,20 +16,20 @@ const CONTEXT_BYTES: usize = 40;
 /// The bytes of a key or a name, which the page sends in the form of `escaped`.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Name(pub Vec<u8>);
+pub struct EscapedName(pub Vec<u8>);
 
-impl TryFrom<String> for Name {
+impl TryFrom<String> for EscapedName {
     type Error = &'static str;
 
-    fn try_from(text: String) -> Result<Name, Self::Error> {
+    fn try_from(text: String) -> Result<EscapedName, Self::Error> {
         match unquote_prefix(&format!("\"{}\"", text.replace('"', "\\\""))) {
-            Some((bytes, "")) => Ok(Name(bytes)),
+            Some((bytes, "")) => Ok(EscapedName(bytes)),
             _ => Err(r"a backslash starts an escape such as \n or \xff; write \\ for the backslash itself"),
         }
     }
 }
 
-impl Deref for Name {
+impl Deref for EscapedName {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -80,10 +80,10 @@ mod tests {
         let mut rng = StdRng::seed_from_u64(1);
         for _ in 0..2000 {
             let key = [(); 5].map(|()| *parts.choose(&mut rng).expect("there are parts")).concat();
-            assert_eq!(Name::try_from(escaped(&key)).map(|name| name.0), Ok(key));
+            assert_eq!(EscapedName::try_from(escaped(&key)).map(|name| name.0), Ok(key));
         }
         assert_eq!(escaped("\"a\"\u{202e}\\".as_bytes()), r#""a"\u202e\\"#);
-        assert!(Name::try_from(r"C:\dir".to_owned()).is_err());
+        assert!(EscapedName::try_from(r"C:\dir".to_owned()).is_err());
     }
 
     #[test]

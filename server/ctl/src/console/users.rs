@@ -7,7 +7,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use holdfast_client::keys::prefix_end;
-use holdfast_core::auth::{Auth, AuthBackup, Identity, Permission, PermissionKind, Right, UserBackup};
+use holdfast_core::auth::{Auth, AuthBackup, Permission, PermissionKind, Right, UserBackup, UserIdentity};
 use holdfast_core::base::KeyRange;
 use holdfast_core::status::Status as Refusal;
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ pub async fn rights(console: &Console, user: &[u8], key: &[u8]) -> Answer {
 
 /// Asks the code of the server about a user who has only this role.
 fn grants(role: &(String, Vec<Permission>), key: &[u8], right: Right) -> bool {
-    let identity = Identity { user: "user".to_owned(), auth_revision: None };
+    let identity = UserIdentity { user: "user".to_owned(), auth_revision: None };
     let user =
         UserBackup { name: identity.user.clone(), roles: [role.0.clone()].into(), ..UserBackup::default() };
     let auth = Auth::restore(AuthBackup {

@@ -38,12 +38,12 @@ impl Printable for pb::LeaseGrantResponse {
 }
 
 /// The response to a revocation, with the lease id, which it does not repeat.
-pub struct Revoked {
+pub struct RevokedLease {
     pub id: i64,
     pub response: pb::LeaseRevokeResponse,
 }
 
-impl Printable for Revoked {
+impl Printable for RevokedLease {
     fn simple(&self, out: &mut Lines) {
         out.line(format!("lease {} revoked", hex16(self.id)));
     }

@@ -68,7 +68,7 @@ pub struct Changed {
 
 /// Keys that differ between two revisions, sorted.
 #[derive(Clone, Debug)]
-pub struct Difference {
+pub struct RevisionDifference {
     pub header: Option<pb::ResponseHeader>,
     pub changes: Vec<Changed>,
 }
@@ -87,7 +87,7 @@ impl Changed {
     }
 }
 
-impl Printable for Difference {
+impl Printable for RevisionDifference {
     fn simple(&self, out: &mut Lines) {
         for [sign, key, before, after] in self.changes.iter().map(Changed::row) {
             match &sign[..] {

@@ -12,12 +12,12 @@ use super::{Format, Lines, Printable, Printer, Style, Unsupported, headed, heade
 use crate::exit::CommandResult;
 use crate::go::json::{self, Object};
 use crate::read::history::History;
-use crate::read::stamps::{Stamps, words};
+use crate::read::stamps::{FetchedStamps, words};
 
 /// A history with a stamp for each of its changes.
 pub(crate) struct StampedHistory<'a> {
     pub history: &'a History,
-    pub stamps: &'a Stamps,
+    pub stamps: &'a FetchedStamps,
 }
 
 impl Printable for StampedHistory<'_> {
@@ -64,7 +64,7 @@ pub(crate) struct BlamePage {
     pub revision: i64,
     /// The last put of each key.
     pub puts: Vec<KeyRevision>,
-    pub stamps: Stamps,
+    pub stamps: FetchedStamps,
     pub is_first: bool,
     pub is_last: bool,
 }

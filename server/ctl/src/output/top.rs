@@ -214,7 +214,7 @@ impl Top {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::top::{Leases, Sample};
+    use crate::read::top::{KeySample, LeaseFigures};
 
     fn top() -> Top {
         let usage = |keys, bytes| Usage { keys, bytes, writes: 70, leased: 3, watchers: 2 };
@@ -230,9 +230,9 @@ mod tests {
                 row(b"/registry/", 99, 9, true),
                 row(b"a\n", 1, 9, false),
             ],
-            sample: Sample { revision: 900, value_count: 500, leases: [1, 2].into() },
+            sample: KeySample { revision: 900, value_count: 500, leases: [1, 2].into() },
             changes: Changes { count: 70, first_revision: 831, last_revision: 900 },
-            leases: Leases { count: 5, unused: Some(3) },
+            leases: LeaseFigures { count: 5, unused: Some(3) },
             clients: vec![ClientUse {
                 address: "10.0.0.7".to_owned(),
                 user: "app".to_owned(),

@@ -1,7 +1,7 @@
 //! The answers of `why`, and the timelines from which they come.
 
 use holdfast_api::clock::time_text;
-use holdfast_incident::why::Answer;
+use holdfast_incident::why::WhyAnswer;
 use holdfast_incident::{Incident, words};
 
 use super::table::Table;
@@ -9,7 +9,7 @@ use super::{Lines, Printable, Style, Unsupported};
 use crate::go::json::{Object, string};
 use crate::screen::{list_item, paragraph};
 
-impl Printable for Answer {
+impl Printable for WhyAnswer {
     fn simple(&self, out: &mut Lines) {
         self.sentences.iter().for_each(|sentence| out.line(paragraph(sentence)));
         if let Some(remedy) = &self.remedy {
@@ -52,7 +52,7 @@ impl Printable for Incident {
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
         let entries = self.merged(self.since_ms, self.until_ms);
-        let entry = |(member, entry): &(u64, &holdfast_incident::Entry)| {
+        let entry = |(member, entry): &(u64, &holdfast_incident::TimelineEntry)| {
             Object::new().raw("member_id", member).raw("entry", entry.to_line())
         };
         Ok(Object::new().list("entries", entries.iter().map(entry)).to_string())

@@ -16,18 +16,18 @@ use super::Timeouts;
 use super::diagnosis::lacks_leader;
 use super::probe::probe;
 use crate::cluster::probe::{Probe, ProbeError};
-use crate::cluster::witness::{READ_FAST, Read, Witness};
+use crate::cluster::witness::{QuorumRead, READ_FAST, Witness};
 
 /// A single slow or failed read may be due to an election, or to a pause of this machine.
 const READ_ATTEMPTS: usize = 3;
 
 /// A connection to each witness that has accepted one, by its endpoint.
 #[derive(Clone, Default)]
-pub struct WitnessConnections(BTreeMap<String, Connection>);
+pub struct WitnessConnections(BTreeMap<String, EndpointConnection>);
 
 /// A connection to one endpoint, with a client whose credentials it accepts.
 #[derive(Clone)]
-pub struct Connection {
+pub struct EndpointConnection {
     pub client: Client,
     channel: Channel,
     timeouts: Timeouts,
@@ -44,14 +44,14 @@ impl WitnessConnections {
     ) -> Vec<Result<Witness, Box<Probe>>> {
         let each =
             endpoints.map(|(endpoint, client)| find(client, endpoint, given.contains(endpoint), timeouts));
-        let mut keep = |(witness, connection): (Witness, Option<Connection>)| {
+        let mut keep = |(witness, connection): (Witness, Option<EndpointConnection>)| {
             self.0.extend(connection.map(|it| (witness.probe.endpoint.clone(), it)));
             witness
         };
         join_all(each).await.into_iter().map(|found| found.map(&mut keep)).collect()
     }
 
-    pub fn to(&self, witness: &Witness) -> Result<&Connection, CallError> {
+    pub fn to(&self, witness: &Witness) -> Result<&EndpointConnection, CallError> {
         let closed = || CallError::Own("it accepts no further connection".to_owned());
         self.0.get(&witness.probe.endpoint).ok_or_else(closed)
     }
@@ -86,7 +86,7 @@ impl WitnessConnections {
                 Ok((members, read)) => {
                     let took = fastest.map_or(read.took, |fastest| fastest.min(read.took));
                     witness.members = members;
-                    witness.read = Some(Ok(Read { took, ..read }));
+                    witness.read = Some(Ok(QuorumRead { took, ..read }));
                     if took < READ_FAST {
                         return;
                     }
@@ -103,7 +103,7 @@ impl WitnessConnections {
     }
 }
 
-impl Connection {
+impl EndpointConnection {
     async fn call<T>(
         &self,
         path: &'static str,
@@ -127,7 +127,7 @@ impl Connection {
     }
 
     /// Makes a linearizable read, after which the member has applied all that was committed before.
-    pub async fn read(&self) -> Result<(Option<Vec<pb::Member>>, Read), CallError> {
+    pub async fn read(&self) -> Result<(Option<Vec<pb::Member>>, QuorumRead), CallError> {
         let started = Instant::now();
         let list = self.members(true).await?;
         let listed = Instant::now();
@@ -136,7 +136,7 @@ impl Connection {
         let took = (listed - started).saturating_sub(listed.elapsed());
         let id = |header: Option<pb::ResponseHeader>| header.map(|header| header.member_id);
         let status = Some(status).filter(|status| id(status.header) == id(list.header));
-        Ok((sorted(list), Read { took, status }))
+        Ok((sorted(list), QuorumRead { took, status }))
     }
 }
 
@@ -145,14 +145,14 @@ async fn find(
     endpoint: &str,
     is_given: bool,
     timeouts: Timeouts,
-) -> Result<(Witness, Option<Connection>), Box<Probe>> {
+) -> Result<(Witness, Option<EndpointConnection>), Box<Probe>> {
     let (client, probe) = probe_as_user(client, endpoint, is_given, timeouts.dial).await;
     let mut witness = Witness::new(probe, is_given)?;
     let Ok(Ok(channel)) = timeout(timeouts.dial, client.channel_to(endpoint)).await else {
         return Ok((witness, None));
     };
 
-    let connection = Connection { client, channel, timeouts };
+    let connection = EndpointConnection { client, channel, timeouts };
     witness.members = connection.members(false).await.ok().and_then(sorted);
     Ok((witness, Some(connection)))
 }

@@ -40,7 +40,7 @@ enum State {
 }
 
 /// Why an endpoint does not respond. `None`: it does.
-pub async fn why_silent(endpoint: &str, tls: Option<Arc<tls::Config>>) -> Option<String> {
+pub async fn why_silent(endpoint: &str, tls: Option<Arc<tls::ClientTls>>) -> Option<String> {
     match probe(endpoint, tls).await {
         State::Silent(why) => Some(why),
         State::HasLeader | State::NoLeader => None,
@@ -48,12 +48,12 @@ pub async fn why_silent(endpoint: &str, tls: Option<Arc<tls::Config>>) -> Option
 }
 
 /// Whether the endpoint responds, and knows no leader. It tells that to any user.
-pub async fn lacks_leader(endpoint: &str, tls: Option<Arc<tls::Config>>, within: Duration) -> bool {
+pub async fn lacks_leader(endpoint: &str, tls: Option<Arc<tls::ClientTls>>, within: Duration) -> bool {
     timeout(within, request_status(Endpoint::parse(endpoint), tls)).await == Ok(Ok(State::NoLeader))
 }
 
 /// Why calls to these endpoints fail. `None`: all respond, and know a leader.
-pub async fn find_cause(endpoints: &[String], tls: Option<Arc<tls::Config>>) -> Option<String> {
+pub async fn find_cause(endpoints: &[String], tls: Option<Arc<tls::ClientTls>>) -> Option<String> {
     let probes = endpoints.iter().map(async |it| (it.clone(), probe(it, tls.clone()).await));
     cause(&join_all(probes).await)
 }
@@ -80,7 +80,7 @@ fn cause(states: &[(String, State)]) -> Option<String> {
     }
 }
 
-async fn probe(endpoint: &str, tls: Option<Arc<tls::Config>>) -> State {
+async fn probe(endpoint: &str, tls: Option<Arc<tls::ClientTls>>) -> State {
     let parsed = Endpoint::parse(endpoint);
     let is_tls = match parsed.security {
         Security::Plain => false,
@@ -108,7 +108,7 @@ async fn probe(endpoint: &str, tls: Option<Arc<tls::Config>>) -> State {
 /// needed.
 ///
 /// Errors: the endpoint does not serve gRPC.
-async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Result<State, NoGrpc> {
+async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::ClientTls>>) -> Result<State, NoGrpc> {
     let channel = Connector::new(endpoint, tls).channel().await?;
     let mut request = Request::new(StatusRequest {});
     request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));

@@ -32,7 +32,7 @@ const COMPARISON_VALID: Duration = Duration::from_secs(600);
 const COMPARISON_RETRY: Duration = Duration::from_secs(15);
 
 /// Finds the members of a cluster and checks them.
-pub struct Observer {
+pub struct ClusterReader {
     /// After each check, it and its clones use only the endpoints that can serve them best.
     client: Client,
     timeouts: Timeouts,
@@ -68,11 +68,11 @@ impl From<ObserveError> for Exit {
     }
 }
 
-impl Observer {
-    pub fn new(client: Client, timeouts: Timeouts) -> Observer {
+impl ClusterReader {
+    pub fn new(client: Client, timeouts: Timeouts) -> ClusterReader {
         let endpoints = client.config().endpoints.iter().cloned().collect();
         let hashed_bytes_max = OFTEN_BYTES_MAX;
-        Observer { client, timeouts, endpoints, cluster_id: None, hashed_bytes_max, comparison: None }
+        ClusterReader { client, timeouts, endpoints, cluster_id: None, hashed_bytes_max, comparison: None }
     }
 
     /// Like `examine`, but only with the problems that the reports of the members show.

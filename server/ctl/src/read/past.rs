@@ -7,14 +7,14 @@ use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::CallError;
 use holdfast_client::page::page;
 use holdfast_core::status::Status as Refusal;
-use holdfast_incident::{Entry, Timeline};
+use holdfast_incident::{Timeline, TimelineEntry};
 use tokio::time::timeout;
 use tonic::Code;
 
 use super::connection::WitnessConnections;
 use crate::cluster::findings::is_denied;
 use crate::cluster::overview::{MemberView, Overview};
-use crate::cluster::past::{Counters, Past, SILENCE_MS_MIN, TimelineLack};
+use crate::cluster::past::{Counters, MembersPast, SILENCE_MS_MIN, TimelineLack};
 use crate::cluster::split::Side;
 use crate::cluster::witness::Witness;
 
@@ -24,7 +24,7 @@ pub async fn read(
     shown: &Side,
     connections: &WitnessConnections,
     within: Duration,
-) -> Past {
+) -> MembersPast {
     let witness = |view: &MemberView| {
         let own = shown.witnesses.iter().filter(|it| it.id() == view.member.id);
         // Another endpoint may be a proxy for several members.
@@ -33,7 +33,7 @@ pub async fn read(
         })
     };
     let witnesses: Vec<&Witness> = overview.members.iter().filter_map(witness).collect();
-    let mut past = Past::default();
+    let mut past = MembersPast::default();
     for (witness, timeline) in
         witnesses.iter().zip(join_all(witnesses.iter().map(|it| timeline(it, connections))).await)
     {
@@ -56,7 +56,7 @@ pub async fn read(
 async fn timeline(
     witness: &Witness,
     connections: &WitnessConnections,
-) -> Result<Result<Vec<Entry>, TimelineLack>, CallError> {
+) -> Result<Result<Vec<TimelineEntry>, TimelineLack>, CallError> {
     if !witness.probe.software.is_holdfast() {
         return Ok(Err(TimelineLack::NotKept));
     }

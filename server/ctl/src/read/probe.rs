@@ -43,7 +43,7 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
 async fn ask(
     client: &Client,
     endpoint: &str,
-    tls: Option<Arc<tls::Config>>,
+    tls: Option<Arc<tls::ClientTls>>,
     within: Duration,
 ) -> Result<(StatusResponse, Software), ProbeError> {
     match timeout(within, report_or_status(client, endpoint, within))

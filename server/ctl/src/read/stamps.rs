@@ -37,7 +37,7 @@ pub struct StampReader<'a> {
 
 /// The stamps of some changes.
 #[derive(Debug, Default)]
-pub struct Stamps {
+pub struct FetchedStamps {
     /// One for each change, in their order.
     pub each: Vec<Stamp>,
     /// The user lacks the role root, so no stamp has an author.
@@ -46,9 +46,12 @@ pub struct Stamps {
 
 impl StampReader<'_> {
     /// Sends a request even without changes, so that the result shows what the server and the user's roles allow.
-    pub async fn read(&self, changes: impl IntoIterator<Item = KeyRevision>) -> Result<Stamps, CallError> {
+    pub async fn read(
+        &self,
+        changes: impl IntoIterator<Item = KeyRevision>,
+    ) -> Result<FetchedStamps, CallError> {
         let mut changes = changes.into_iter().peekable();
-        let mut stamps = Stamps::default();
+        let mut stamps = FetchedStamps::default();
         loop {
             let request = self.next_page(&mut changes);
             let response = self.client.clone().until(Instant::now() + self.timeout).stamps(&request).await?;

@@ -18,7 +18,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::Timeouts;
-use super::observer::Observer;
+use super::observer::ClusterReader;
 use super::side::{ConnectedSide, warning};
 use crate::cluster::probe::ProbeError;
 use crate::exit::Exit;
@@ -35,7 +35,7 @@ pub struct Survey<'a> {
 }
 
 /// The response of a member.
-pub struct Reply<T> {
+pub struct SurveyReply<T> {
     pub member: u64,
     pub response: T,
     /// When the request was sent and when the response arrived, in milliseconds since 1970.
@@ -79,7 +79,7 @@ impl Survey<'_> {
         &self,
         path: &'static str,
         request: &impl Message,
-    ) -> Result<(Vec<Reply<T>>, Vec<Missing>), CallError>
+    ) -> Result<(Vec<SurveyReply<T>>, Vec<Missing>), CallError>
     where
         T: Message + Default,
     {
@@ -101,7 +101,9 @@ impl Survey<'_> {
             let response = self.call(contact.channel.clone(), path, request, self.timeouts.call).await;
             let received_unix_ms = Utc::now().timestamp_millis();
             match response {
-                Ok(response) => Ok(Ok(Reply { member: member.id, response, sent_unix_ms, received_unix_ms })),
+                Ok(response) => {
+                    Ok(Ok(SurveyReply { member: member.id, response, sent_unix_ms, received_unix_ms }))
+                }
                 Err(error) if is_denied(&error) => Err(error),
                 Err(error) => Ok(Err(why_missing(&error))),
             }
@@ -186,7 +188,7 @@ impl Survey<'_> {
 
 /// The sides of a split brain. `None`: the endpoints have one history, as far as they respond.
 pub async fn split_sides(client: &Client, timeouts: Timeouts) -> Option<Vec<ConnectedSide>> {
-    let (sides, _) = Observer::new(client.unbounded(), timeouts).histories().await.ok()?;
+    let (sides, _) = ClusterReader::new(client.unbounded(), timeouts).histories().await.ok()?;
     Some(sides).filter(|sides| sides.len() > 1)
 }
 
@@ -205,7 +207,7 @@ pub async fn timelines_of(
         let sent_unix_ms = Utc::now().timestamp_millis();
         let response = side.connections.call(witness, TIMELINE, request).await;
         let received_unix_ms = Utc::now().timestamp_millis();
-        Some(response.map(|response| Reply { member, response, sent_unix_ms, received_unix_ms }))
+        Some(response.map(|response| SurveyReply { member, response, sent_unix_ms, received_unix_ms }))
     };
 
     let mut timelines = Vec::new();
@@ -223,7 +225,7 @@ pub async fn timelines_of(
 }
 
 fn timeline(
-    Reply { member, response, sent_unix_ms, received_unix_ms }: &Reply<TimelineResponse>,
+    SurveyReply { member, response, sent_unix_ms, received_unix_ms }: &SurveyReply<TimelineResponse>,
 ) -> Timeline {
     // As in NTP, the request and the response are taken to have been equally long on their way.
     let there_ms = response.received_unix_ms.saturating_sub(*sent_unix_ms);

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use self::client_use::{ClientUse, MemberClients};
 use self::live::Live;
 use self::prefixes::{Prefixes, Row, Usage};
-use self::sample::Reader;
-pub use self::sample::{Changes, Sample};
+use self::sample::RangeSampler;
+pub use self::sample::{Changes, KeySample};
 use crate::cluster::overview::{Overview, is_unstarted};
 
 /// What takes most in a cluster.
@@ -25,9 +25,9 @@ use crate::cluster::overview::{Overview, is_unstarted};
 pub struct Top {
     pub total: Usage,
     pub rows: Vec<Row>,
-    pub sample: Sample,
+    pub sample: KeySample,
     pub changes: Changes,
-    pub leases: Leases,
+    pub leases: LeaseFigures,
     pub clients: Vec<ClientUse>,
     /// Since when all members have counted requests, in milliseconds since 1970. `None`: no member reports clients.
     pub clients_since_unix_ms: Option<i64>,
@@ -46,7 +46,7 @@ pub struct TopReport {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Leases {
+pub struct LeaseFigures {
     pub count: usize,
     /// Leases that no key is attached to. `None`: unknown, because some keys or values were not read.
     pub unused: Option<usize>,
@@ -73,13 +73,13 @@ pub async fn read(
     let leases = bounded.lease_leases(pb::LeaseLeasesRequest {}).await?.leases;
     let (key, range_end) = prefix_range(prefix.clone());
     let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-    let reader = Reader { client, range, timeout };
+    let reader = RangeSampler { client, range, timeout };
     let mut history = Prefixes::default();
     let changes = reader.changes(&mut prefixes, &mut history).await?;
     let sample = reader.keys(&mut prefixes).await?;
     let unused = || leases.iter().filter(|lease| !sample.leases.contains(&lease.id)).count();
     let is_complete = prefix.is_empty() && sample.value_count == prefixes.total().keys;
-    let leases = Leases { count: leases.len(), unused: is_complete.then(unused) };
+    let leases = LeaseFigures { count: leases.len(), unused: is_complete.then(unused) };
     let mut top = Top {
         total: prefixes.total(),
         rows: prefixes.heaviest(count_max),

@@ -10,7 +10,7 @@ use holdfast_api::go::number::parse_int;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::{CallError, Client};
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::why::{self, WhyAnswer};
 use holdfast_incident::{Incident, words};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ pub fn lease_id(text: &str) -> Result<i64, Exit> {
 }
 
 /// An answer, and the timelines if it has needed them.
-pub type Explanation = (Answer, Option<Incident>);
+pub type Explanation = (WhyAnswer, Option<Incident>);
 
 pub async fn explain_lease(
     client: &Client,
@@ -41,12 +41,12 @@ pub async fn explain_lease(
     let name = words::lease(id);
     match (time_to_live(client, timeouts, id).await, answer.happened_at_ms()) {
         (Ok(Some(ttl_s @ 0..)), None) => {
-            return Ok((Answer::plain(format!("Lease {name} has not ended; {ttl_s} s remain.")), None));
+            return Ok((WhyAnswer::plain(format!("Lease {name} has not ended; {ttl_s} s remain.")), None));
         }
         (Ok(Some(_)), None) => {
             let sentence =
                 format!("Lease {name} has run out, and the leader is about to revoke it. Ask again then.");
-            return Ok((Answer::plain(sentence), None));
+            return Ok((WhyAnswer::plain(sentence), None));
         }
         (Ok(Some(_)), Some(_)) => {
             answer.sentences.push("A lease with this ID has been granted again, and exists.".to_owned())

@@ -3,17 +3,19 @@
 use std::fs;
 
 use holdfast_api::go::humanize;
-use holdfast_net::from_etcd::{Checked, Client, DATABASE, EtcdMember, RequestError, remedy_for_version};
+use holdfast_net::from_etcd::{
+    Checked, DATABASE, EtcdConnection, EtcdMember, RequestError, remedy_for_version,
+};
 
 use crate::config::ServerConfig;
-use crate::config::report::Report;
+use crate::config::report::ConfigReport;
 use crate::disk::data_dir::{MEMBER, log_directory};
 use crate::disk::from_etcd::{NotConverted, check_exchange, check_links, rules};
 use crate::disk::to_etcd;
 use crate::host::memory;
 use crate::tls::ports::Secured;
 
-pub fn check(config: &ServerConfig, report: &mut Report) {
+pub fn check(config: &ServerConfig, report: &mut ConfigReport) {
     let directory = &config.storage.data_dir;
     let member = directory.join(MEMBER);
     report.take(to_etcd::check_start(directory), ());
@@ -38,7 +40,7 @@ pub fn check(config: &ServerConfig, report: &mut Report) {
 }
 
 /// The size of the file includes its free pages, so Holdfast needs at most about as much.
-fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) {
+fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut ConfigReport) {
     let size = humanize::bytes(database_bytes);
     let mut settings = config.memory;
     settings.set_system_limit(memory::available_bytes());
@@ -67,11 +69,12 @@ fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) 
 
 /// Asks the etcd of this member, as another member would. That also tries the certificates for peers in both
 /// directions.
-fn check_version(config: &ServerConfig, report: &mut Report) {
+fn check_version(config: &ServerConfig, report: &mut ConfigReport) {
     let Some(url) = config.cluster.initial_advertise_peer_urls.first() else { return };
     // Unusable files have been reported already.
     let Ok(secured) = Secured::read(&config.security, &config.listen) else { return };
-    let request = async { Client::connect(&secured.transport, &url.to_string()).await?.version().await };
+    let request =
+        async { EtcdConnection::connect(&secured.transport, &url.to_string()).await?.version().await };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(RequestError::from).and_then(|runtime| runtime.block_on(request)) {
         Ok(_) => {}

@@ -8,8 +8,8 @@ use std::time::Duration;
 use holdfast_api::go::duration;
 use thiserror::Error;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
 const INVALID: &str = "auth: invalid auth options";
@@ -27,7 +27,7 @@ pub struct AuthSettings {
 }
 
 impl AuthSettings {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> AuthSettings {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> AuthSettings {
         let jwt = match settings.text("auth-token").as_str() {
             // etcd accepts an empty value, and then issues no tokens.
             "" => Ok(None),

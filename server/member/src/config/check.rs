@@ -2,16 +2,16 @@
 //! Source: etcd v3.7.4 server/embed/config.go (Validate).
 
 use super::flags::FLAGS;
-use super::report::Report;
-use super::table::Status;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::table::FlagSupport;
+use super::value::GivenFlags;
 
 const QUOTA_BYTES_SUGGESTED_MAX: u64 = 8 << 30;
 const REQUEST_BYTES_SUGGESTED_MAX: u64 = 10 << 20;
 
 /// Checks that apply only to flags and environment variables, not to a config file, in which these settings have
 /// defaults.
-pub fn check_flags_only(settings: &Settings, report: &mut Report) {
+pub fn check_flags_only(settings: &GivenFlags, report: &mut ConfigReport) {
     if settings.text("discovery-fallback") == "proxy" {
         report.refuse("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
     }
@@ -21,25 +21,28 @@ pub fn check_flags_only(settings: &Settings, report: &mut Report) {
 }
 
 /// Refuses unsupported flags and warns of flags without effect, according to the table of flags.
-pub fn check_status(settings: &Settings, report: &mut Report) {
+pub fn check_status(settings: &GivenFlags, report: &mut ConfigReport) {
     for flag in FLAGS {
         let Some(value) = settings.get(flag.name) else { continue };
         let is_changed = !flag.means_default(value);
         match flag.status {
-            Status::Unsupported if is_changed => {
+            FlagSupport::Unsupported if is_changed => {
                 report.refuse(format!("--{} is not supported yet", flag.name))
             }
-            Status::NoEffect(reason) if is_changed => {
+            FlagSupport::NoEffect(reason) if is_changed => {
                 report.warnings.push(format!("--{} has no effect: {reason}", flag.name));
             }
-            Status::Deprecated(text) => report.warnings.push(text.to_owned()),
-            Status::Supported | Status::OnlyDefault | Status::Unsupported | Status::NoEffect(_) => {}
+            FlagSupport::Deprecated(text) => report.warnings.push(text.to_owned()),
+            FlagSupport::Supported
+            | FlagSupport::OnlyDefault
+            | FlagSupport::Unsupported
+            | FlagSupport::NoEffect(_) => {}
         }
     }
 }
 
 /// Warns of values that work, but are unwise.
-pub fn warn_of_settings(settings: &Settings, warnings: &mut Vec<String>) {
+pub fn warn_of_settings(settings: &GivenFlags, warnings: &mut Vec<String>) {
     if settings.text("name") == "default" {
         warnings.push(
             "it isn't recommended to use default name, please set a value for --name. \

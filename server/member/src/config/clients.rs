@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 const PROGRESS_NOTIFY_DEFAULT: Duration = Duration::from_secs(600);
 
@@ -44,7 +44,7 @@ pub struct ClientSettings {
 }
 
 impl ClientSettings {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> ClientSettings {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> ClientSettings {
         let max_request_bytes = settings.uint("max-request-bytes");
         if max_request_bytes == 0 {
             // A member could not even publish its own name. etcd would retry this forever.

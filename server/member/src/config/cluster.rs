@@ -8,10 +8,10 @@ use thiserror::Error;
 
 use super::DefaultHost;
 use super::discovery::{self, Discovery};
-use super::report::Report;
+use super::report::ConfigReport;
 use super::table::default_text;
 use super::url::{Url, join};
-use super::value::Settings;
+use super::value::GivenFlags;
 
 const CONFLICTING_BOOTSTRAP: &str = "multiple discovery or bootstrap flags are set. \
                                      Choose one of \"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\"";
@@ -83,9 +83,9 @@ pub enum ClusterError {
 
 impl ClusterSettings {
     pub(super) fn read(
-        settings: &Settings,
+        settings: &GivenFlags,
         default_host: DefaultHost<'_>,
-        report: &mut Report,
+        report: &mut ConfigReport,
     ) -> ClusterSettings {
         let name = settings.text("name");
         let urls = advertised_urls(settings, default_host, &mut report.notes);
@@ -188,7 +188,7 @@ impl ClusterSettings {
     }
 }
 
-fn members_file(settings: &Settings, report: &mut Report) -> Option<PathBuf> {
+fn members_file(settings: &GivenFlags, report: &mut ConfigReport) -> Option<PathBuf> {
     let file = Some(settings.text("members-file")).filter(|file| !file.is_empty())?;
     for flag in ["initial-cluster", "discovery-srv", "discovery-endpoints", "from-etcd"] {
         if settings.is_set(flag) {
@@ -215,7 +215,7 @@ pub fn parse_initial_cluster(text: &str) -> Result<MemberUrls, ClusterError> {
 
 /// Refuses more than one method to find the members of a new cluster. In a config file, the default of
 /// `initial-cluster` is treated as not set, as in etcd.
-pub fn check_bootstrap_methods(settings: &Settings, is_file: bool, report: &mut Report) {
+pub fn check_bootstrap_methods(settings: &GivenFlags, is_file: bool, report: &mut ConfigReport) {
     let cluster = settings.text("initial-cluster");
     let is_listed =
         if is_file { cluster != default_text("initial-cluster") } else { settings.is_set("initial-cluster") };
@@ -238,7 +238,7 @@ struct Advertised {
 /// Returns the URLs to advertise. The default URL contains localhost, at which other machines cannot reach the member.
 /// If the member listens on 0.0.0.0 and has the default URL, localhost is replaced with the address of this machine.
 fn advertised_urls(
-    settings: &Settings,
+    settings: &GivenFlags,
     default_host: DefaultHost<'_>,
     notes: &mut Vec<String>,
 ) -> Advertised {
@@ -269,7 +269,7 @@ fn advertised_urls(
 /// provides the other members, the cluster is `NAME=URL` for each advertised peer URL. Otherwise it is the value of the
 /// flag.
 fn initial_cluster(
-    settings: &Settings,
+    settings: &GivenFlags,
     discovery: &Discovery,
     name: &str,
     peer_urls: &[Url],

@@ -10,10 +10,10 @@ use std::iter::Peekable;
 use std::slice::Iter;
 
 use super::hint::hint;
-use super::report::Report;
+use super::report::ConfigReport;
 use super::suggest::{self, did_you_mean};
-use super::table::{Flag, IGNORED, Kind, find};
-use super::value::{Settings, SourceText, Value, ValueSource};
+use super::table::{FlagSyntax, IGNORED, ServerFlag, find};
+use super::value::{GivenFlags, ParsedValue, SourceText, ValueSource};
 
 /// First arguments that select another program than the server.
 pub const SUBCOMMANDS: [&str; 5] = ["check-config", "completion", "gateway", "grpc-proxy", "lab"];
@@ -33,14 +33,14 @@ const OTHER_DASHES: [char; 4] = ['\u{2010}', '\u{2013}', '\u{2014}', '\u{2212}']
 /// The settings on the command line, and whether help was requested.
 #[derive(Debug, Default)]
 pub struct CommandLine {
-    pub settings: Settings,
+    pub settings: GivenFlags,
     pub is_help: bool,
 }
 
 type Arguments<'a> = Peekable<Iter<'a, String>>;
 
 /// Parses all arguments, and reports invalid ones.
-pub fn parse(arguments: &[String], report: &mut Report) -> CommandLine {
+pub fn parse(arguments: &[String], report: &mut ConfigReport) -> CommandLine {
     let mut line = CommandLine::default();
     let mut remaining = arguments.iter().peekable();
     let mut last_bool_flag = None;
@@ -86,7 +86,7 @@ pub fn parse(arguments: &[String], report: &mut Report) -> CommandLine {
         };
         let text = match inline {
             Some(text) => text,
-            None if flag.kind == Kind::Bool => {
+            None if flag.kind == FlagSyntax::Bool => {
                 last_bool_flag = Some(flag);
                 "true"
             }
@@ -103,12 +103,12 @@ pub fn parse(arguments: &[String], report: &mut Report) -> CommandLine {
     line
 }
 
-fn read_value(flag: &'static Flag, text: &str, settings: &mut Settings, report: &mut Report) {
-    let value = Value::parse(flag.kind, text).unwrap_or_else(|reason| {
+fn read_value(flag: &'static ServerFlag, text: &str, settings: &mut GivenFlags, report: &mut ConfigReport) {
+    let value = ParsedValue::parse(flag.kind, text).unwrap_or_else(|reason| {
         let name = flag.name;
         let advice = hint(flag, text);
         report.refuse_argument(match flag.kind {
-            Kind::Bool => format!("invalid boolean value {text:?} for -{name}: {reason}{advice}"),
+            FlagSyntax::Bool => format!("invalid boolean value {text:?} for -{name}: {reason}{advice}"),
             _ => format!("invalid value {text:?} for flag -{name}: {reason}{advice}"),
         });
         report.unreadable.insert(name);
@@ -147,7 +147,7 @@ fn split(argument: &str) -> Argument<'_> {
 /// Returns whether the flag that the user probably meant needs no separate value.
 fn is_bool_flag(name: &str) -> bool {
     let suggestion = suggest::flag(name).unwrap_or_default();
-    find(suggestion.trim_start_matches('-')).is_none_or(|flag| flag.kind == Kind::Bool)
+    find(suggestion.trim_start_matches('-')).is_none_or(|flag| flag.kind == FlagSyntax::Bool)
         && !suggestion.is_empty()
 }
 
@@ -159,7 +159,7 @@ fn skip_value(has_no_value: bool, remaining: &mut Arguments<'_>) {
 }
 
 /// Returns advice for an argument that is not a flag.
-fn argument_advice(argument: &str, bool_flag: Option<&Flag>, is_first: bool) -> String {
+fn argument_advice(argument: &str, bool_flag: Option<&ServerFlag>, is_first: bool) -> String {
     if let Some(flag) = bool_flag.filter(|_| ["true", "false", "0", "1", "yes", "no"].contains(&argument)) {
         return format!("; a boolean flag takes its value after an equals sign: --{}={argument}", flag.name);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::value::Settings;
+use super::value::GivenFlags;
 
 /// The source of the list of members of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,12 +16,12 @@ pub enum Discovery {
     /// The SRV records of a DNS domain (`--discovery-srv`, `--discovery-srv-name`).
     Srv { domain: String, suffix: String },
     /// A discovery service, which is another etcd cluster.
-    Service(Box<Service>),
+    Service(Box<DiscoveryService>),
 }
 
 /// The settings of the discovery service, and the cluster to look up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Service {
+pub struct DiscoveryService {
     /// `--discovery-token`, which is also the token of the new cluster.
     pub token: String,
     /// `--discovery-endpoints`; at least one.
@@ -56,7 +56,7 @@ pub enum DiscoveryFlagError {
 }
 
 /// Reads the discovery settings.
-pub fn read(settings: &Settings) -> Result<Discovery, DiscoveryFlagError> {
+pub fn read(settings: &GivenFlags) -> Result<Discovery, DiscoveryFlagError> {
     let token = settings.text("discovery-token");
     let endpoints = settings.list("discovery-endpoints");
     if token.is_empty() != endpoints.is_empty() {
@@ -71,7 +71,7 @@ pub fn read(settings: &Settings) -> Result<Discovery, DiscoveryFlagError> {
         return Ok(if domain.is_empty() { Discovery::Listed } else { Discovery::Srv { domain, suffix } });
     }
     let bytes_max = |name| usize::try_from(settings.int(name)).unwrap_or(0);
-    Ok(Discovery::Service(Box::new(Service {
+    Ok(Discovery::Service(Box::new(DiscoveryService {
         token,
         endpoints,
         dial_timeout: settings.duration("discovery-dial-timeout"),

@@ -4,10 +4,10 @@
 
 use super::flags::FLAGS;
 use super::hint::hint;
-use super::report::Report;
+use super::report::ConfigReport;
 use super::suggest::nearest_spelling;
-use super::table::{Flag, IGNORED, find};
-use super::value::{Settings, SourceText, Value, ValueSource};
+use super::table::{IGNORED, ServerFlag, find};
+use super::value::{GivenFlags, ParsedValue, SourceText, ValueSource};
 
 /// Flags whose values are credentials. Logs and reports contain only their names.
 const SECRETS: [&str; 3] = ["discovery-auth-token", "discovery-password", "discovery-user"];
@@ -34,14 +34,14 @@ pub(crate) fn redacted_arguments(arguments: impl Iterator<Item = String>) -> Vec
 }
 
 /// Returns the flag that this environment variable sets.
-pub fn flag_of(variable: &str) -> Option<&'static Flag> {
+pub fn flag_of(variable: &str) -> Option<&'static ServerFlag> {
     let name = variable.strip_prefix("ETCD_")?;
     find(&name.to_ascii_lowercase().replace('_', "-")).filter(|flag| flag.variable() == variable)
 }
 
 /// Sets flags from their `ETCD_` variables. Empty variables are ignored. If a flag is also set on the command line,
 /// its variable is reported as a problem, even if the values are equal.
-pub fn read(variables: &[(String, String)], settings: &mut Settings, report: &mut Report) {
+pub fn read(variables: &[(String, String)], settings: &mut GivenFlags, report: &mut ConfigReport) {
     let on_command_line = settings.clone();
     let mut unknown = Vec::new();
     for (variable, text) in variables {
@@ -68,7 +68,7 @@ pub fn read(variables: &[(String, String)], settings: &mut Settings, report: &mu
         if text.is_empty() {
             continue;
         }
-        let value = Value::parse(flag.kind, text).unwrap_or_else(|reason| {
+        let value = ParsedValue::parse(flag.kind, text).unwrap_or_else(|reason| {
             report.refuse(format!("invalid value {text:?} for {variable}: {reason}{}", hint(flag, text)));
             report.unreadable.insert(flag.name);
             flag.default_value()
@@ -83,7 +83,7 @@ pub fn read(variables: &[(String, String)], settings: &mut Settings, report: &mu
 /// Reports the variables that belong to no flag, in one line. Their values are omitted, because container images of
 /// etcd store passwords in some of them. If no variable resembles a flag, they are probably for another program, and
 /// cause only a warning.
-fn report_unknown(unknown: &[&str], report: &mut Report) {
+fn report_unknown(unknown: &[&str], report: &mut ConfigReport) {
     if unknown.is_empty() {
         return;
     }

@@ -5,16 +5,16 @@
 
 use super::flags::{FILE_ONLY, FLAGS};
 use super::hint::hint;
-use super::report::Report;
-use super::table::{FILE_ONLY_UNSUPPORTED, Flag, Kind};
-use super::value::{Settings, SourceText, Value, ValueError, ValueSource};
-use super::yaml::{self, Entry, Node};
+use super::report::ConfigReport;
+use super::table::{FILE_ONLY_UNSUPPORTED, FlagSyntax, ServerFlag};
+use super::value::{GivenFlags, ParsedValue, SourceText, ValueError, ValueSource};
+use super::yaml::{self, YamlEntry, YamlNode};
 use super::{misspelt_keys, table};
 
 /// Parses YAML, of which JSON is a subset. Problems are reported with `path` and the line. Unknown keys are reported as
 /// misspelt names, although etcd ignores them.
-pub fn read(path: &str, text: &str, report: &mut Report) -> Settings {
-    let mut settings = Settings::default();
+pub fn read(path: &str, text: &str, report: &mut ConfigReport) -> GivenFlags {
+    let mut settings = GivenFlags::default();
     let root = match yaml::parse(text) {
         Ok(root) => root.filter(|root| !root.is_null()),
         Err(why) => {
@@ -23,13 +23,13 @@ pub fn read(path: &str, text: &str, report: &mut Report) -> Settings {
         }
     };
     let Some(root) = root else { return settings };
-    if !matches!(root, Node::Map(_)) {
+    if !matches!(root, YamlNode::Map(_)) {
         report.refuse(format!("{path}: the config file is not a map{}", yaml::invisible_cause(text)));
         return settings;
     }
     let mut refuse = |line: usize, why: String| report.refuse(format!("{path}:{line}: {why}"));
     for entry in table::SECTIONS.iter().filter_map(|section| root.entry(section)) {
-        if !matches!(entry.value, Node::Map(_)) && !entry.value.is_null() {
+        if !matches!(entry.value, YamlNode::Map(_)) && !entry.value.is_null() {
             refuse(entry.line, format!("invalid {}", entry.key));
         }
     }
@@ -55,13 +55,13 @@ pub fn read(path: &str, text: &str, report: &mut Report) -> Settings {
     settings
 }
 
-fn refusal(flag: &Flag, entry: &Entry, why: &NodeError) -> String {
+fn refusal(flag: &ServerFlag, entry: &YamlEntry, why: &NodeError) -> String {
     let advice = match &entry.value {
-        Node::Scalar { text, .. } => hint(flag, text),
-        Node::List(_) | Node::Map(_) => String::new(),
+        YamlNode::Scalar { text, .. } => hint(flag, text),
+        YamlNode::List(_) | YamlNode::Map(_) => String::new(),
     };
     match (flag.name, &entry.value) {
-        ("initial-cluster-state", Node::Scalar { text, .. }) => {
+        ("initial-cluster-state", YamlNode::Scalar { text, .. }) => {
             format!("unexpected clusterState {text:?}{advice}")
         }
         _ => format!("{}: {why}{advice}", flag.file_key.replace('/', ".")),
@@ -69,11 +69,11 @@ fn refusal(flag: &Flag, entry: &Entry, why: &NodeError) -> String {
 }
 
 /// The value as it would be written on the command line.
-fn text_of(node: &Node) -> String {
+fn text_of(node: &YamlNode) -> String {
     match node {
-        Node::Scalar { text, .. } => text.clone(),
-        Node::List(items) => items.iter().map(text_of).collect::<Vec<String>>().join(","),
-        Node::Map(_) => String::new(),
+        YamlNode::Scalar { text, .. } => text.clone(),
+        YamlNode::List(items) => items.iter().map(text_of).collect::<Vec<String>>().join(","),
+        YamlNode::Map(_) => String::new(),
     }
 }
 
@@ -91,36 +91,44 @@ enum NodeError {
 }
 
 /// Parses a value of the file for its flag.
-fn read_value(flag: &Flag, node: &Node) -> Result<Value, NodeError> {
+fn read_value(flag: &ServerFlag, node: &YamlNode) -> Result<ParsedValue, NodeError> {
     match node {
-        Node::Scalar { .. } => {}
-        Node::List(items) if matches!(flag.kind, Kind::Set | Kind::List) => {
-            if !items.iter().all(|item| matches!(item, Node::Scalar { .. })) {
+        YamlNode::Scalar { .. } => {}
+        YamlNode::List(items) if matches!(flag.kind, FlagSyntax::Set | FlagSyntax::List) => {
+            if !items.iter().all(|item| matches!(item, YamlNode::Scalar { .. })) {
                 return Err(NodeError::NestedList);
             }
         }
-        Node::List(_) => return Err(NodeError::List),
-        Node::Map(_) => return Err(NodeError::Map),
+        YamlNode::List(_) => return Err(NodeError::List),
+        YamlNode::Map(_) => return Err(NodeError::Map),
     }
     let text = text_of(node);
     let invalid = |error| NodeError::Value { text: text.clone(), error };
     match flag.kind {
-        Kind::Bool => read_bool(&text).map(Value::Bool).ok_or_else(|| invalid(ValueError::NotYamlBool)),
+        FlagSyntax::Bool => {
+            read_bool(&text).map(ParsedValue::Bool).ok_or_else(|| invalid(ValueError::NotYamlBool))
+        }
         // In a config file, etcd accepts durations only as nanoseconds. This server also accepts texts such as `10m`.
-        Kind::Duration => match whole_number(&text).as_deref().unwrap_or(&text).parse() {
-            Ok(nanoseconds) => Ok(Value::Duration(nanoseconds)),
-            Err(_) => Value::parse(flag.kind, &text).map_err(invalid),
+        FlagSyntax::Duration => match whole_number(&text).as_deref().unwrap_or(&text).parse() {
+            Ok(nanoseconds) => Ok(ParsedValue::Duration(nanoseconds)),
+            Err(_) => ParsedValue::parse(flag.kind, &text).map_err(invalid),
         },
         // etcd ignores the value of `v2-deprecation`, and checks it only on the command line.
-        Kind::SomeOf(_) => Ok(Value::Text(text)),
+        FlagSyntax::SomeOf(_) => Ok(ParsedValue::Text(text)),
         // In the file, these values mean the default, as in etcd.
-        Kind::Uint if flag.name == "self-signed-cert-validity" && text == "0" => Ok(flag.default_value()),
-        Kind::OneOf(_) | Kind::Origins if text.is_empty() => Ok(flag.default_value()),
-        Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Bytes | Kind::UnsignedBytes => {
-            let digits = whole_number(&text);
-            Value::parse(flag.kind, digits.as_deref().unwrap_or(&text)).map_err(invalid)
+        FlagSyntax::Uint if flag.name == "self-signed-cert-validity" && text == "0" => {
+            Ok(flag.default_value())
         }
-        _ => Value::parse(flag.kind, &text).map_err(invalid),
+        FlagSyntax::OneOf(_) | FlagSyntax::Origins if text.is_empty() => Ok(flag.default_value()),
+        FlagSyntax::Int
+        | FlagSyntax::Uint
+        | FlagSyntax::Uint32
+        | FlagSyntax::Bytes
+        | FlagSyntax::UnsignedBytes => {
+            let digits = whole_number(&text);
+            ParsedValue::parse(flag.kind, digits.as_deref().unwrap_or(&text)).map_err(invalid)
+        }
+        _ => ParsedValue::parse(flag.kind, &text).map_err(invalid),
     }
 }
 

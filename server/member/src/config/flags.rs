@@ -2,12 +2,12 @@
 //! Shape of a row: name, kind, default, status, then the key in the config file if it differs from the name (`at ""`:
 //! the file has no such key), then the help text.
 
-use super::table::Kind::{
+use super::table::FlagSupport::{Deprecated, NoEffect, OnlyDefault, Supported};
+use super::table::FlagSyntax::{
     Bool, Bytes, Duration, Gates, Int, List, OneOf, Origins, Set, SomeOf, Text, Uint, Uint32, UnsignedBytes,
     Urls,
 };
-use super::table::Status::{Deprecated, NoEffect, OnlyDefault, Supported};
-use super::table::{Flag, Group};
+use super::table::{FlagGroup, ServerFlag};
 
 macro_rules! file_key {
     ($name:literal) => {
@@ -22,11 +22,11 @@ macro_rules! flags {
     ($($group:ident: {
         $($name:literal $kind:expr, $default:literal, $status:expr $(, at $key:literal)?; $help:literal)*
     })*) => {
-        &[$($(Flag {
+        &[$($(ServerFlag {
             name: $name,
             kind: $kind,
             default: $default,
-            group: Group::$group,
+            group: FlagGroup::$group,
             status: $status,
             file_key: file_key!($name $(, $key)?),
             help: $help,
@@ -43,7 +43,7 @@ const COMPACTION_STEPS: &str = "compaction runs in short steps between requests"
 
 /// Settings that exist only in the config file. The rows have the same shape as those of `FLAGS`. No flag has one of
 /// these names.
-pub const FILE_ONLY: &[Flag] = flags! {
+pub const FILE_ONLY: &[ServerFlag] = flags! {
     Security: {
         "client-cert-allowed-cn" List, "", Supported, at "client-transport-security/allowed-cn";
             "Common names (CN) that are allowed in client certificates. Empty allows all."
@@ -63,7 +63,7 @@ pub const FILE_ONLY: &[Flag] = flags! {
     }
 };
 
-pub const FLAGS: &[Flag] = flags! {
+pub const FLAGS: &[ServerFlag] = flags! {
     Member: {
         "name" Text, "default", Supported;
             "Name of this member, as it appears in --initial-cluster and in the member list."

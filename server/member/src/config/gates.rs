@@ -4,11 +4,11 @@
 use holdfast_api::go::number::{NumberError, parse_bool};
 use thiserror::Error;
 
-use super::value::Settings;
+use super::value::GivenFlags;
 
 /// A feature gate.
 #[derive(Debug)]
-pub struct Gate {
+pub struct FeatureGate {
     pub name: &'static str,
     pub stage: &'static str,
     pub default: bool,
@@ -16,11 +16,11 @@ pub struct Gate {
     pub help: &'static str,
 }
 
-const fn gate(name: &'static str, stage: &'static str, default: bool, help: &'static str) -> Gate {
-    Gate { name, stage, default, help }
+const fn gate(name: &'static str, stage: &'static str, default: bool, help: &'static str) -> FeatureGate {
+    FeatureGate { name, stage, default, help }
 }
 
-pub const GATES: [Gate; 11] = [
+pub const GATES: [FeatureGate; 11] = [
     gate(ALL_ALPHA, "ALPHA", false, "Set all alpha gates that are not listed."),
     gate(
         ALL_BETA,
@@ -89,7 +89,7 @@ const ALL_ALPHA: &str = "AllAlpha";
 const ALL_BETA: &str = "AllBeta";
 
 /// Returns the name and stage of every gate, and whether it is enabled.
-pub fn all(settings: &Settings) -> Vec<(&'static str, &'static str, bool)> {
+pub fn all(settings: &GivenFlags) -> Vec<(&'static str, &'static str, bool)> {
     GATES.iter().map(|gate| (gate.name, gate.stage, settings.is_gate_open(gate.name))).collect()
 }
 
@@ -107,7 +107,7 @@ pub enum GateError {
 /// Parses `--feature-gates`, and returns the gates that differ from their defaults. If a gate is listed twice, the last
 /// value is used.
 pub fn parse(text: &str) -> Result<Vec<(&'static str, bool)>, GateError> {
-    let mut listed: Vec<(&'static Gate, bool)> = Vec::new();
+    let mut listed: Vec<(&'static FeatureGate, bool)> = Vec::new();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (name, value) = match part.split_once('=') {
             Some((name, value)) => (name.trim(), value.trim()),
@@ -123,7 +123,7 @@ pub fn parse(text: &str) -> Result<Vec<(&'static str, bool)>, GateError> {
     }
     for (all, enabled) in listed.clone().iter().filter(|(gate, _)| [ALL_ALPHA, ALL_BETA].contains(&gate.name))
     {
-        let is_listed = |gate: &Gate| listed.iter().any(|(other, _)| other.name == gate.name);
+        let is_listed = |gate: &FeatureGate| listed.iter().any(|(other, _)| other.name == gate.name);
         let others: Vec<_> =
             GATES.iter().filter(|gate| gate.stage == all.stage && !is_listed(gate)).collect();
         listed.extend(others.into_iter().map(|gate| (gate, *enabled)));
@@ -134,7 +134,7 @@ pub fn parse(text: &str) -> Result<Vec<(&'static str, bool)>, GateError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::value::{SourceText, Value, ValueSource};
+    use super::super::value::{ParsedValue, SourceText, ValueSource};
     use super::*;
 
     #[test]
@@ -170,14 +170,14 @@ mod tests {
 
     #[test]
     fn gate_has_its_default_unless_set() {
-        let mut settings = Settings::default();
-        let are_open = |settings: &Settings| {
+        let mut settings = GivenFlags::default();
+        let are_open = |settings: &GivenFlags| {
             ["FastLeaseKeepAlive", "LeaseCheckpoint", "NoSuch"].map(|name| settings.is_gate_open(name))
         };
         assert_eq!(are_open(&settings), [true, false, false]);
         let flag = super::super::table::find("feature-gates").expect("the table has this flag");
         let listed = "FastLeaseKeepAlive=false,LeaseCheckpoint=true";
-        let value = Value::parse(flag.kind, listed).expect("the gates are valid");
+        let value = ParsedValue::parse(flag.kind, listed).expect("the gates are valid");
         settings.set(flag, value, SourceText::new(listed, ValueSource::Argument));
         assert_eq!(are_open(&settings), [false, true, false]);
     }

@@ -1,10 +1,10 @@
 //! The output of `--help` and `--version`.
 
 use super::flags::{FILE_ONLY, FLAGS};
-use super::gates::{GATES, Gate};
-use super::table::{Flag, Group, Kind, Status};
+use super::gates::{FeatureGate, GATES};
+use super::table::{FlagGroup, FlagSupport, FlagSyntax, ServerFlag};
 
-/// The etcd release with which this server is compatible. `Status.version` and `/version` also report it.
+/// The etcd release with which this server is compatible. `FlagSupport.version` and `/version` also report it.
 pub const ETCD_VERSION: &str = "3.7.4";
 
 const COLUMNS_MAX: usize = 120;
@@ -46,7 +46,7 @@ pub fn usage() -> String {
 /// The usage, then all flags with their defaults, by group, then the settings that only the config file has.
 pub fn help() -> String {
     let mut text = usage();
-    for group in Group::ALL {
+    for group in FlagGroup::ALL {
         text += &format!("\n{}:\n", group.title());
         for flag in FLAGS.iter().filter(|flag| flag.group == group) {
             text += &entry(&format!("--{}", flag.name), flag);
@@ -60,11 +60,11 @@ pub fn help() -> String {
 }
 
 /// The lines of one flag, which is shown as `name`.
-fn entry(name: &str, flag: &Flag) -> String {
+fn entry(name: &str, flag: &ServerFlag) -> String {
     let default = if flag.name == "data-dir" { "${name}.etcd" } else { flag.default };
     let mut text = format!("  {name} '{default}'\n{}", wrap(&description(flag), "    "));
-    if flag.kind == Kind::Gates {
-        for Gate { name, stage, default, help } in &GATES {
+    if flag.kind == FlagSyntax::Gates {
+        for FeatureGate { name, stage, default, help } in &GATES {
             text += &format!("    {name}=true|false ({stage} - default={default})\n{}", wrap(help, "      "));
         }
     }
@@ -84,13 +84,13 @@ fn wrap(text: &str, indent: &str) -> String {
 }
 
 /// What a flag is for, and whether it has an effect.
-pub fn description(flag: &Flag) -> String {
+pub fn description(flag: &ServerFlag) -> String {
     let status = match flag.status {
-        Status::Supported => String::new(),
-        Status::OnlyDefault => format!(" The only valid value is {}.", flag.default),
-        Status::NoEffect(reason) => format!(" Has no effect: {reason}."),
-        Status::Deprecated(_) => " Has no effect: the flag is deprecated.".to_owned(),
-        Status::Unsupported => " Not supported yet.".to_owned(),
+        FlagSupport::Supported => String::new(),
+        FlagSupport::OnlyDefault => format!(" The only valid value is {}.", flag.default),
+        FlagSupport::NoEffect(reason) => format!(" Has no effect: {reason}."),
+        FlagSupport::Deprecated(_) => " Has no effect: the flag is deprecated.".to_owned(),
+        FlagSupport::Unsupported => " Not supported yet.".to_owned(),
     };
     format!("{}{status}", flag.help)
 }

@@ -3,8 +3,8 @@
 use holdfast_api::go::duration;
 
 use super::size;
-use super::table::{Flag, Kind};
-use super::value::Value;
+use super::table::{FlagSyntax, ServerFlag};
+use super::value::ParsedValue;
 
 /// Flags whose value is a number without its unit. Users often write the unit by mistake. Shape: name, unit,
 /// nanoseconds per unit.
@@ -16,26 +16,28 @@ const WITHOUT_UNIT: [(&str, &str, i64); 4] = [
 ];
 
 /// Returns advice to append to the error, such as `; write 10s`, or an empty text.
-pub fn hint(flag: &Flag, text: &str) -> String {
+pub fn hint(flag: &ServerFlag, text: &str) -> String {
     advice(flag, text).map_or(String::new(), |advice| format!("; {advice}"))
 }
 
-fn advice(flag: &Flag, text: &str) -> Option<String> {
+fn advice(flag: &ServerFlag, text: &str) -> Option<String> {
     let trimmed = text.trim().trim_matches(['"', '\'']).trim();
-    if trimmed != text && !trimmed.is_empty() && Value::parse(flag.kind, trimmed).is_ok() {
+    if trimmed != text && !trimmed.is_empty() && ParsedValue::parse(flag.kind, trimmed).is_ok() {
         return Some(format!("write {trimmed}, without spaces or quotes around it"));
     }
     match flag.kind {
-        Kind::Bool => bool_word(trimmed).map(|word| format!("write {word}")),
-        Kind::Duration => duration_text(trimmed),
-        Kind::Int | Kind::Uint | Kind::Uint32 => number(flag, trimmed),
-        Kind::Bytes | Kind::UnsignedBytes => {
+        FlagSyntax::Bool => bool_word(trimmed).map(|word| format!("write {word}")),
+        FlagSyntax::Duration => duration_text(trimmed),
+        FlagSyntax::Int | FlagSyntax::Uint | FlagSyntax::Uint32 => number(flag, trimmed),
+        FlagSyntax::Bytes | FlagSyntax::UnsignedBytes => {
             Some("write a number of bytes, or one with a unit, such as 8GiB".to_owned())
         }
-        Kind::Urls | Kind::Origins => url(flag.kind, trimmed),
-        Kind::OneOf(words) | Kind::SomeOf(words) => Some(format!("write one of {}", words.join(", "))),
-        Kind::Gates => Some("write Name=true or Name=false, separated by commas".to_owned()),
-        Kind::Text | Kind::Set | Kind::List => None,
+        FlagSyntax::Urls | FlagSyntax::Origins => url(flag.kind, trimmed),
+        FlagSyntax::OneOf(words) | FlagSyntax::SomeOf(words) => {
+            Some(format!("write one of {}", words.join(", ")))
+        }
+        FlagSyntax::Gates => Some("write Name=true or Name=false, separated by commas".to_owned()),
+        FlagSyntax::Text | FlagSyntax::Set | FlagSyntax::List => None,
     }
 }
 
@@ -62,7 +64,7 @@ fn duration_text(text: &str) -> Option<String> {
     }
 }
 
-fn number(flag: &Flag, text: &str) -> Option<String> {
+fn number(flag: &ServerFlag, text: &str) -> Option<String> {
     if let Some((_, unit, unit_ns)) = WITHOUT_UNIT.iter().find(|(name, ..)| *name == flag.name) {
         let ns = duration::parse_ns(text).ok().filter(|ns| ns % unit_ns == 0);
         return Some(match ns {
@@ -79,13 +81,13 @@ fn number(flag: &Flag, text: &str) -> Option<String> {
             format!("it is a number of megabytes: write {megabytes}")
         }));
     }
-    let may_be_negative = flag.kind == Kind::Int;
+    let may_be_negative = flag.kind == FlagSyntax::Int;
     Some(if may_be_negative { "write a whole number" } else { "write a whole number, 0 or more" }.to_owned())
 }
 
-fn url(kind: Kind, text: &str) -> Option<String> {
+fn url(kind: FlagSyntax, text: &str) -> Option<String> {
     let with_scheme: Vec<String> = text.split(',').map(|part| format!("http://{}", part.trim())).collect();
     let with_scheme = with_scheme.join(",");
-    let is_missing = !text.contains("://") && Value::parse(kind, &with_scheme).is_ok();
+    let is_missing = !text.contains("://") && ParsedValue::parse(kind, &with_scheme).is_ok();
     is_missing.then(|| format!("write {with_scheme}, or https://"))
 }

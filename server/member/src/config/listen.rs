@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::report::Report;
+use super::report::ConfigReport;
 use super::url::{Url, join};
-use super::value::Settings;
+use super::value::GivenFlags;
 
 /// The URLs on which a member listens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct ListenUrls {
 }
 
 impl ListenUrls {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> ListenUrls {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> ListenUrls {
         check_urls(settings, report);
         ListenUrls {
             client_urls: settings.urls("listen-client-urls"),
@@ -37,7 +37,7 @@ impl ListenUrls {
     }
 }
 
-fn check_urls(settings: &Settings, report: &mut Report) {
+fn check_urls(settings: &GivenFlags, report: &mut ConfigReport) {
     for name in ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"] {
         for url in settings.urls(name) {
             if !url.scheme.is_socket_file() && url.host != "localhost" && url.host.parse::<IpAddr>().is_err()

@@ -8,7 +8,7 @@ use thiserror::Error;
 use tracing::level_filters::LevelFilter;
 
 use super::table::default_text;
-use super::value::Settings;
+use super::value::GivenFlags;
 
 const JOURNAL: &str = "systemd/journal";
 const MEGABYTE: u64 = 1 << 20;
@@ -109,7 +109,7 @@ pub enum LogFlagError {
 impl LogSettings {
     /// Reads the log flags.
     /// Source: etcd v3.7.4 server/embed/config_logging.go (setupLogging).
-    pub(super) fn read(settings: &Settings) -> Result<LogSettings, LogFlagError> {
+    pub(super) fn read(settings: &GivenFlags) -> Result<LogSettings, LogFlagError> {
         match settings.text("logger").as_str() {
             "zap" => {}
             "capnslog" => return Err(LogFlagError::Capnslog),

@@ -6,9 +6,9 @@ use std::time::Duration;
 use holdfast_api::go::duration::GoDuration;
 use holdfast_net::peer::PeerTimeouts;
 
-use super::report::Report;
+use super::report::ConfigReport;
 use super::url::{Url, join};
-use super::value::Settings;
+use super::value::GivenFlags;
 
 /// Settings that concern the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct Machine {
     pub peer_timeouts: PeerTimeouts,
 }
 
-pub fn read(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Machine {
+pub fn read(settings: &GivenFlags, peer_urls: &[Url], report: &mut ConfigReport) -> Machine {
     Machine {
         is_memory_locked: settings.bool("memory-mlock"),
         is_port_shared: settings.bool("socket-reuse-port"),
@@ -37,7 +37,7 @@ pub fn read(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Mach
 
 /// Reads a duration, and raises it to `minimum` if it is shorter.
 /// Source: etcd 3.7.4 server/etcdmain/config.go (configFromCmdLine).
-fn at_least(settings: &Settings, name: &str, minimum: Duration, report: &mut Report) -> Duration {
+fn at_least(settings: &GivenFlags, name: &str, minimum: Duration, report: &mut ConfigReport) -> Duration {
     let value = settings.duration(name);
     if value < minimum {
         report.notes.push(format!("{name} increased to minimum value: {}", GoDuration::from(minimum)));
@@ -47,7 +47,7 @@ fn at_least(settings: &Settings, name: &str, minimum: Duration, report: &mut Rep
 
 /// The first suitable address among the advertised peer URLs, if the gate `SetMemberLocalAddr` is enabled.
 /// Source: etcd 3.7.4 server/embed/config.go (InferLocalAddr).
-fn local_address(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Option<IpAddr> {
+fn local_address(settings: &GivenFlags, peer_urls: &[Url], report: &mut ConfigReport) -> Option<IpAddr> {
     if !settings.is_gate_open("SetMemberLocalAddr") {
         return None;
     }

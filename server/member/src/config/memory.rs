@@ -3,7 +3,7 @@
 use holdfast_core::boundary::Limits;
 use holdfast_core::memory::Shares;
 
-use super::value::Settings;
+use super::value::GivenFlags;
 
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 
@@ -37,7 +37,7 @@ enum Limit {
 }
 
 impl MemorySettings {
-    pub(super) fn read(settings: &Settings) -> MemorySettings {
+    pub(super) fn read(settings: &GivenFlags) -> MemorySettings {
         let limit = match settings.int("memory-limit-bytes") {
             ..0 => Limit::Unlimited,
             0 => Limit::OfSystem,

@@ -5,7 +5,7 @@
 use super::flags::{FILE_ONLY, FLAGS};
 use super::suggest::{self, did_you_mean, nearest};
 use super::table::{FILE_ONLY_UNSUPPORTED, find as find_flag};
-use super::yaml::{Entry, Node};
+use super::yaml::{YamlEntry, YamlNode};
 
 /// Prefix of top-level keys that are not reported. Docker Compose and others use them to define values for `<<`.
 const EXTENSION: &str = "x-";
@@ -15,7 +15,7 @@ const FOUND_MAX: usize = 100;
 const KEY_BYTES_MAX: usize = 100;
 
 /// Returns the unknown keys with their line numbers and suggestions, in the order of the file.
-pub fn find(root: &Node) -> Vec<(usize, String)> {
+pub fn find(root: &YamlNode) -> Vec<(usize, String)> {
     let paths = FLAGS.iter().chain(FILE_ONLY).map(|flag| flag.file_key).chain(FILE_ONLY_UNSUPPORTED);
     let known: Vec<&'static str> = paths.filter(|path| !path.is_empty()).collect();
     let mut found = Vec::new();
@@ -26,9 +26,9 @@ pub fn find(root: &Node) -> Vec<(usize, String)> {
 }
 
 /// `section`: path of the section that contains these entries, with a `/` at its end; empty at the top level.
-fn visit(entries: &[Entry], section: &str, known: &[&'static str], found: &mut Vec<(usize, String)>) {
+fn visit(entries: &[YamlEntry], section: &str, known: &[&'static str], found: &mut Vec<(usize, String)>) {
     // The previous entry, if it is a section without entries: the entries after it may be wrongly indented.
-    let mut empty_section: Option<&Entry> = None;
+    let mut empty_section: Option<&YamlEntry> = None;
     for (at, entry) in entries.iter().enumerate() {
         if found.len() >= FOUND_MAX {
             return;
@@ -38,7 +38,7 @@ fn visit(entries: &[Entry], section: &str, known: &[&'static str], found: &mut V
         let path = format!("{section}{key}");
         let subsection = format!("{path}/");
         if known.contains(&path.as_str()) {
-            let is_repeated = |later: &&Entry| later.key.eq_ignore_ascii_case(&key) && !later.is_merged;
+            let is_repeated = |later: &&YamlEntry| later.key.eq_ignore_ascii_case(&key) && !later.is_merged;
             if !entry.is_merged
                 && let Some(later) = entries[at + 1..].iter().find(is_repeated)
             {
@@ -55,7 +55,7 @@ fn visit(entries: &[Entry], section: &str, known: &[&'static str], found: &mut V
     }
 }
 
-fn advice(key: &str, section: &str, empty_section: Option<&Entry>, known: &[&'static str]) -> String {
+fn advice(key: &str, section: &str, empty_section: Option<&YamlEntry>, known: &[&'static str]) -> String {
     if let Some(parent) = empty_section {
         let path = format!("{section}{}/{key}", parent.key.to_lowercase());
         if known.contains(&path.as_str()) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 use super::{TraceSettings, gates};
 
 const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
@@ -25,7 +25,7 @@ pub struct Monitoring {
 }
 
 impl Monitoring {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> Monitoring {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> Monitoring {
         let unary = match settings.duration_ns("warning-unary-request-duration") {
             0 => WARNING_UNARY_DEFAULT,
             _ => settings.duration("warning-unary-request-duration"),

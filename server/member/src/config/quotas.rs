@@ -7,8 +7,8 @@ use holdfast_api::text_file::{self, TextFileError};
 use holdfast_core::quotas::{QuotaRules, RuleError};
 
 use super::MemorySettings;
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QuotasFile {
@@ -21,9 +21,9 @@ pub(crate) struct QuotasFile {
 
 impl QuotasFile {
     pub(super) fn of(
-        settings: &Settings,
+        settings: &GivenFlags,
         memory: &MemorySettings,
-        report: &mut Report,
+        report: &mut ConfigReport,
     ) -> Option<QuotasFile> {
         let path = Some(settings.text("quotas-file")).filter(|path| !path.is_empty())?.into();
         let mut file =

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 const ELECTION_MS_MAX: u64 = 50_000;
 
@@ -20,7 +20,7 @@ pub struct RaftSettings {
 }
 
 impl RaftSettings {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> RaftSettings {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> RaftSettings {
         let heartbeat_ms = settings.uint("heartbeat-interval");
         let election_ms = settings.uint("election-timeout");
         for (name, ms) in [("heartbeat-interval", heartbeat_ms), ("election-timeout", election_ms)] {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 /// A problem with the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub struct ConfigProblem {
     /// The exit code if this is the first problem: 2 for an argument that cannot be parsed, otherwise 1.
     pub code: u8,
     pub text: String,
@@ -13,9 +13,9 @@ pub struct Problem {
 
 /// Collects all problems, so that users can correct them together.
 #[derive(Debug, Default)]
-pub struct Report {
+pub struct ConfigReport {
     /// Problems that prevent a start, in the order in which etcd would find them.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<ConfigProblem>,
     /// Misspelt names, which etcd ignores. A start warns of them; `check-config` refuses them.
     pub misspelt: Vec<String>,
     pub warnings: Vec<String>,
@@ -24,10 +24,10 @@ pub struct Report {
     pub unreadable: BTreeSet<&'static str>,
 }
 
-impl Report {
+impl ConfigReport {
     /// Adds a problem with an argument that cannot be parsed.
     pub fn refuse_argument(&mut self, text: String) {
-        self.problems.push(Problem { code: 2, text });
+        self.problems.push(ConfigProblem { code: 2, text });
     }
 
     /// Adds any other problem. It is ignored if it concerns a flag whose value could not be parsed: the value was
@@ -35,7 +35,7 @@ impl Report {
     pub fn refuse(&mut self, problem: impl Display) {
         let text = problem.to_string();
         if !self.unreadable.iter().any(|name| names_flag(&text, name)) {
-            self.problems.push(Problem { code: 1, text });
+            self.problems.push(ConfigProblem { code: 1, text });
         }
     }
 
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn problems_that_follow_from_an_invalid_value_are_omitted() {
-        let mut report = Report::default();
+        let mut report = ConfigReport::default();
         report.refuse_argument("invalid value \"3s\" for flag -election-timeout: parse error".to_owned());
         report.unreadable.insert("election-timeout");
         report.refuse("--election-timeout[1000ms] should be at least as 5 times as ...".to_owned());

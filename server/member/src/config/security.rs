@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
-use holdfast_api::tls::{Settings as Tls, Version};
+use holdfast_api::tls::{TlsSettings as Tls, TlsVersion};
 
-use super::report::Report;
+use super::report::ConfigReport;
 use super::url::{Scheme, Url};
-use super::value::Settings;
+use super::value::GivenFlags;
 
 /// Names of the cipher suites that Go supports up to TLS 1.2.
 /// Source: Go crypto/tls (CipherSuites, InsecureCipherSuites); etcd client/pkg/tlsutil/cipher_suites.go.
@@ -46,7 +46,7 @@ const BUILT_IN: [&str; 2] = ["_GCM_", "_CHACHA20_POLY1305"];
 
 /// TLS settings of client and peer ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Security {
+pub struct TlsFlags {
     pub client: Tls,
     pub peer: Tls,
     /// `--auto-tls`, unless a certificate is set.
@@ -73,11 +73,11 @@ pub enum TlsFlagError {
 }
 
 /// Reads the TLS settings, but no files. Problems are reported with etcd's texts.
-pub fn read(settings: &Settings, report: &mut Report) -> Security {
+pub fn read(settings: &GivenFlags, report: &mut ConfigReport) -> TlsFlags {
     let suites = settings.list("cipher-suites");
     let versions = [settings.text("tls-min-version"), settings.text("tls-max-version")];
     let (version_min, version_max) =
-        report.take(check_versions(&versions, &suites), (Version::Tls12, Version::Tls13));
+        report.take(check_versions(&versions, &suites), (TlsVersion::Tls12, TlsVersion::Tls13));
     let uses_client_tls = settings.bool("auto-tls") || !settings.text("cert-file").is_empty();
     let cipher_suites = if uses_client_tls || uses_peer_tls(settings) {
         check_cipher_suites(suites, version_max, &mut report.warnings)
@@ -122,16 +122,16 @@ pub fn read(settings: &Settings, report: &mut Report) -> Security {
     if (client_auto || peer_auto) && self_signed_years == 0 {
         report.refuse("selfSignedCertValidity is invalid,it should be greater than 0");
     }
-    let security = Security { client, peer, client_auto, peer_auto, self_signed_years };
+    let security = TlsFlags { client, peer, client_auto, peer_auto, self_signed_years };
     security.check_ports(settings, report);
     security.check_authorities(report);
     security
 }
 
-impl Security {
+impl TlsFlags {
     /// Notes that a certificate that names a user also opens the peer port, where users and roles do not apply.
-    fn check_authorities(&self, report: &mut Report) {
-        let Security { client, peer, .. } = self;
+    fn check_authorities(&self, report: &mut ConfigReport) {
+        let TlsFlags { client, peer, .. } = self;
         let is_shared = !peer.trusted_ca_file.is_empty() && peer.trusted_ca_file == client.trusted_ca_file;
         if is_shared
             && client.client_cert_auth
@@ -147,8 +147,8 @@ impl Security {
     }
 
     /// Checks that there is a certificate for `https` URLs, and warns of certificates that are not used for other URLs.
-    fn check_ports(&self, settings: &Settings, report: &mut Report) {
-        let Security { client, peer, .. } = self;
+    fn check_ports(&self, settings: &GivenFlags, report: &mut ConfigReport) {
+        let TlsFlags { client, peer, .. } = self;
         let mut clients = settings.urls("listen-client-urls");
         clients.extend(settings.urls("listen-client-http-urls"));
         let metrics = settings.urls("listen-metrics-urls");
@@ -204,13 +204,13 @@ impl Security {
 
 /// `--peer-crl-file`. A missing file is ignored if the flags show no use of TLS between members. One that exists always
 /// counts, because other members may still have URLs with TLS.
-fn peer_crl_file(settings: &Settings) -> String {
+fn peer_crl_file(settings: &GivenFlags) -> String {
     let path = settings.text("peer-crl-file");
     if uses_peer_tls(settings) || Path::new(&path).exists() { path } else { String::new() }
 }
 
 /// Whether the member has a certificate for other members, or may connect to them with TLS.
-fn uses_peer_tls(settings: &Settings) -> bool {
+fn uses_peer_tls(settings: &GivenFlags) -> bool {
     settings.bool("peer-auto-tls")
         || ["peer-cert-file", "peer-trusted-ca-file"].iter().any(|name| !settings.text(name).is_empty())
         || settings.text("initial-cluster").contains("=https://")
@@ -224,19 +224,19 @@ fn is_secure(url: &Url) -> bool {
 pub fn check_versions(
     [oldest, newest]: &[String; 2],
     suites: &[String],
-) -> Result<(Version, Version), TlsFlagError> {
+) -> Result<(TlsVersion, TlsVersion), TlsFlagError> {
     let read = |text: &str, default| match text {
         "" => Ok(default),
-        "TLS1.2" => Ok(Version::Tls12),
-        "TLS1.3" => Ok(Version::Tls13),
+        "TLS1.2" => Ok(TlsVersion::Tls12),
+        "TLS1.3" => Ok(TlsVersion::Tls13),
         _ => Err(TlsFlagError::UnknownVersion(text.to_owned())),
     };
-    let min = read(oldest, Version::Tls12)?;
-    let max = read(newest, Version::Tls13)?;
+    let min = read(oldest, TlsVersion::Tls12)?;
+    let max = read(newest, TlsVersion::Tls13)?;
     if min > max {
         return Err(TlsFlagError::NoVersion { oldest: oldest.clone(), newest: newest.clone() });
     }
-    if min == Version::Tls13 && !suites.is_empty() {
+    if min == TlsVersion::Tls13 && !suites.is_empty() {
         return Err(TlsFlagError::SuitesWithTls13);
     }
     Ok((min, max))
@@ -247,7 +247,7 @@ pub fn check_versions(
 /// suite too.
 pub fn check_cipher_suites(
     suites: Vec<String>,
-    version_max: Version,
+    version_max: TlsVersion,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<String>, TlsFlagError> {
     check_suite_names(&suites)?;
@@ -260,7 +260,7 @@ pub fn check_cipher_suites(
         }
         return Ok(suites);
     }
-    if version_max == Version::Tls12 {
+    if version_max == TlsVersion::Tls12 {
         return Err(TlsFlagError::NoSupportedSuite(suites));
     }
     warnings.push(format!(

@@ -1,11 +1,11 @@
 //! The configuration of one member, in groups. Each group reads and checks its own flags.
 
 use super::quotas::QuotasFile;
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 use super::{
     AuthSettings, ClientSettings, ClusterSettings, DefaultHost, ListenUrls, LogSettings, Machine,
-    MemorySettings, Monitoring, RaftSettings, Security, StorageSettings, StoreSettings, check, machine,
+    MemorySettings, Monitoring, RaftSettings, StorageSettings, StoreSettings, TlsFlags, check, machine,
     security,
 };
 
@@ -17,7 +17,7 @@ pub struct ServerConfig {
     pub logs: LogSettings,
     pub listen: ListenUrls,
     pub raft: RaftSettings,
-    pub security: Security,
+    pub security: TlsFlags,
     pub cluster: ClusterSettings,
     pub storage: StorageSettings,
     pub monitoring: Monitoring,
@@ -36,9 +36,9 @@ impl ServerConfig {
     /// then good only for further checks.
     /// Source: etcd v3.7.4 server/embed/config.go (Validate, UpdateDefaultClusterFromName).
     pub(super) fn read(
-        settings: &Settings,
+        settings: &GivenFlags,
         default_host: DefaultHost<'_>,
-        report: &mut Report,
+        report: &mut ConfigReport,
     ) -> ServerConfig {
         check::check_status(settings, report);
         let logs = report.take(LogSettings::read(settings), LogSettings::default());
@@ -89,7 +89,7 @@ pub struct UnusedSettings {
 }
 
 impl UnusedSettings {
-    fn read(settings: &Settings) -> UnusedSettings {
+    fn read(settings: &GivenFlags) -> UnusedSettings {
         UnusedSettings {
             initial_election_tick_advance: settings.bool("initial-election-tick-advance"),
             snapshot_count: settings.uint("snapshot-count"),

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 /// Where and how a member stores its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct RecordingSettings {
 }
 
 impl StorageSettings {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> StorageSettings {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> StorageSettings {
         let wal_dir = settings.text("wal-dir");
         let recording_dir = settings.text("recording-dir");
         StorageSettings {
@@ -54,7 +54,7 @@ impl StorageSettings {
     }
 }
 
-fn check_data_dir(settings: &Settings, name: &str, warnings: &mut Vec<String>) -> PathBuf {
+fn check_data_dir(settings: &GivenFlags, name: &str, warnings: &mut Vec<String>) -> PathBuf {
     let value = settings.text("data-dir");
     if !value.is_empty() {
         return PathBuf::from(value);

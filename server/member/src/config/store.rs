@@ -7,8 +7,8 @@ use holdfast_core::lease;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, REVISION_INTERVAL_NS};
 use thiserror::Error;
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 /// The work that a member does on its data by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct StoreSettings {
 }
 
 impl StoreSettings {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> StoreSettings {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> StoreSettings {
         StoreSettings {
             lease_checkpoint_interval: check_lease_gates(settings, report),
             integrity: integrity_checks(settings, report),
@@ -44,7 +44,7 @@ enum CompactionError {
 
 /// Returns how often leases are checkpointed. Checkpoints are log entries and always durable, so
 /// `LeaseCheckpointPersist` has no effect. Combinations of the two gates that etcd refuses are refused here too.
-fn check_lease_gates(settings: &Settings, report: &mut Report) -> Option<Duration> {
+fn check_lease_gates(settings: &GivenFlags, report: &mut ConfigReport) -> Option<Duration> {
     let gates = ["LeaseCheckpoint", "LeaseCheckpointPersist"].map(|gate| settings.is_gate_open(gate));
     match gates {
         [true, false] => report.warnings.push(
@@ -61,7 +61,7 @@ fn check_lease_gates(settings: &Settings, report: &mut Report) -> Option<Duratio
 }
 
 /// Returns which comparisons of the members' data are enabled, and their intervals.
-fn integrity_checks(settings: &Settings, report: &mut Report) -> IntegrityChecks {
+fn integrity_checks(settings: &GivenFlags, report: &mut ConfigReport) -> IntegrityChecks {
     let compaction_ns = settings.duration_ns("compact-hash-check-time");
     let periodic_ns = settings.duration_ns("corrupt-check-time");
     if compaction_ns <= 0 {
@@ -85,7 +85,7 @@ fn integrity_checks(settings: &Settings, report: &mut Report) -> IntegrityChecks
 /// the mode. In revision mode, a duration means its number of nanoseconds, as in etcd. Negative values are refused,
 /// because etcd's behaviour with them is undefined.
 /// Source: etcd 3.7.4 server/embed/etcd.go (parseCompactionRetention).
-fn check_auto_compaction(settings: &Settings) -> Result<Option<AutoCompaction>, CompactionError> {
+fn check_auto_compaction(settings: &GivenFlags) -> Result<Option<AutoCompaction>, CompactionError> {
     let is_periodic = match settings.text("auto-compaction-mode").as_str() {
         "periodic" => true,
         "revision" => false,

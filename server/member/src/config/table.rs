@@ -3,11 +3,11 @@
 //! in one of them.
 
 use super::flags::{FILE_ONLY, FLAGS};
-use super::value::Value;
+use super::value::ParsedValue;
 
 /// The syntax of a flag's value. Each kind follows the Go type with which etcd declares the flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FlagSyntax {
     /// The flag needs no value on the command line. In `--flag false`, `false` is an invalid argument.
     Bool,
     /// `int`, `int64`.
@@ -40,7 +40,7 @@ pub enum Kind {
 
 /// How far this server supports a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum FlagSupport {
     /// The flag has the effect that its help text states. `tests/tests/flags/effects.txt` names a test that shows it.
     Supported,
     /// The default is the only value that etcd still accepts. `check.rs` refuses others with etcd's texts.
@@ -56,7 +56,7 @@ pub enum Status {
 
 /// The heading of the flag in `--help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Group {
+pub enum FlagGroup {
     Member,
     Clustering,
     Security,
@@ -69,32 +69,32 @@ pub enum Group {
     Program,
 }
 
-impl Group {
-    pub const ALL: [Group; 10] = [
-        Group::Member,
-        Group::Clustering,
-        Group::Security,
-        Group::Auth,
-        Group::Monitoring,
-        Group::Logging,
-        Group::Tracing,
-        Group::Features,
-        Group::Unsafe,
-        Group::Program,
+impl FlagGroup {
+    pub const ALL: [FlagGroup; 10] = [
+        FlagGroup::Member,
+        FlagGroup::Clustering,
+        FlagGroup::Security,
+        FlagGroup::Auth,
+        FlagGroup::Monitoring,
+        FlagGroup::Logging,
+        FlagGroup::Tracing,
+        FlagGroup::Features,
+        FlagGroup::Unsafe,
+        FlagGroup::Program,
     ];
 
     pub fn title(self) -> &'static str {
         match self {
-            Group::Member => "Member",
-            Group::Clustering => "Clustering",
-            Group::Security => "Security",
-            Group::Auth => "Authentication",
-            Group::Monitoring => "Monitoring",
-            Group::Logging => "Logging",
-            Group::Tracing => "Distributed tracing",
-            Group::Features => "Maintenance",
-            Group::Unsafe => "Unsafe",
-            Group::Program => "General",
+            FlagGroup::Member => "Member",
+            FlagGroup::Clustering => "Clustering",
+            FlagGroup::Security => "Security",
+            FlagGroup::Auth => "Authentication",
+            FlagGroup::Monitoring => "Monitoring",
+            FlagGroup::Logging => "Logging",
+            FlagGroup::Tracing => "Distributed tracing",
+            FlagGroup::Features => "Maintenance",
+            FlagGroup::Unsafe => "Unsafe",
+            FlagGroup::Program => "General",
         }
     }
 }
@@ -102,41 +102,41 @@ impl Group {
 /// A flag of etcd 3.7.4.
 /// Source: etcd v3.7.4 server/embed/config.go (AddFlags) and server/etcdmain/config.go (newConfig).
 #[derive(Debug)]
-pub struct Flag {
+pub struct ServerFlag {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: FlagSyntax,
     /// The default as it would be written on the command line; valid for `kind`.
     pub default: &'static str,
-    pub group: Group,
-    pub status: Status,
+    pub group: FlagGroup,
+    pub status: FlagSupport,
     /// Path to the value in the config file, keys joined with `/`. Empty if the file has no such key.
     pub file_key: &'static str,
     pub help: &'static str,
 }
 
-impl Flag {
+impl ServerFlag {
     /// The flag's environment variable: `listen-client-urls` -> `ETCD_LISTEN_CLIENT_URLS`.
     pub fn variable(&self) -> String {
         format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_"))
     }
 
-    pub fn default_value(&self) -> Value {
-        Value::parse(self.kind, self.default).expect("a test checks that every default is valid")
+    pub fn default_value(&self) -> ParsedValue {
+        ParsedValue::parse(self.kind, self.default).expect("a test checks that every default is valid")
     }
 
     /// Whether `value` is the same as the default.
-    pub fn means_default(&self, value: &Value) -> bool {
+    pub fn means_default(&self, value: &ParsedValue) -> bool {
         *value == self.default_value()
     }
 }
 
 /// Finds a flag by its name.
-pub fn find(name: &str) -> Option<&'static Flag> {
+pub fn find(name: &str) -> Option<&'static ServerFlag> {
     FLAGS.iter().find(|flag| flag.name == name)
 }
 
 /// Finds a flag or a setting that exists only in the config file by its name.
-pub fn find_any(name: &str) -> Option<&'static Flag> {
+pub fn find_any(name: &str) -> Option<&'static ServerFlag> {
     find(name).or_else(|| FILE_ONLY.iter().find(|flag| flag.name == name))
 }
 
@@ -164,7 +164,7 @@ pub const IGNORED: [&str; 13] = [
 ];
 
 /// Keys that exist only in the config file and are not supported yet: a config file that sets one is refused.
-/// Shape: paths as in `Flag::file_key`.
+/// Shape: paths as in `ServerFlag::file_key`.
 /// Source: etcd v3.7.4 server/embed/config.go (Config).
 pub const FILE_ONLY_UNSUPPORTED: [&str; 1] = ["grpc-additional-server-options"];
 

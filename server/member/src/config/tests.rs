@@ -11,8 +11,8 @@ use std::time::Duration;
 use holdfast_core::node::AutoCompaction;
 
 use super::flags::FLAGS;
-use super::table::{Flag, IGNORED, Kind, Status};
-use super::value::Value;
+use super::table::{FlagSupport, FlagSyntax, IGNORED, ServerFlag};
+use super::value::ParsedValue;
 use super::*;
 
 /// The result of `parse` for these arguments, variables and config file, on a machine with the address 10.0.0.7.
@@ -20,7 +20,7 @@ pub(super) fn run_with(
     arguments: &[&str],
     variables: &[(&str, &str)],
     file: Option<&str>,
-) -> Result<StartAction, Exit> {
+) -> Result<StartAction, StartRefusal> {
     let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
     let environment: Vec<(String, String)> =
         variables.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
@@ -31,11 +31,11 @@ pub(super) fn run_with(
     let default_host = || Some("10.0.0.7".to_owned());
     parse(
         &arguments,
-        &ReadContext { environment: &environment, read_file: &read_file, default_host: &default_host },
+        &FlagContext { environment: &environment, read_file: &read_file, default_host: &default_host },
     )
 }
 
-pub(super) fn config_of(result: Result<StartAction, Exit>) -> ServerConfig {
+pub(super) fn config_of(result: Result<StartAction, StartRefusal>) -> ServerConfig {
     match result.expect("the settings are valid") {
         StartAction::Run(config) => *config,
         StartAction::Print(text) => panic!("printed {text}"),
@@ -46,11 +46,11 @@ pub(super) fn config(arguments: &[&str]) -> ServerConfig {
     config_of(run_with(arguments, &[], None))
 }
 
-pub(super) fn from_file(text: &str) -> Result<StartAction, Exit> {
+pub(super) fn from_file(text: &str) -> Result<StartAction, StartRefusal> {
     run_with(&["--config-file=/etc/holdfast.yml"], &[], Some(text))
 }
 
-pub(super) fn exit(arguments: &[&str]) -> Exit {
+pub(super) fn exit(arguments: &[&str]) -> StartRefusal {
     run_with(arguments, &[], None).expect_err("the settings are invalid")
 }
 
@@ -61,21 +61,25 @@ pub(super) fn exit_line(arguments: &[&str]) -> (u8, String) {
 }
 
 /// A valid value that is not the flag's default.
-fn other_value(flag: &Flag) -> &'static str {
+fn other_value(flag: &ServerFlag) -> &'static str {
     match flag.kind {
-        Kind::Bool => {
+        FlagSyntax::Bool => {
             if flag.default == "true" {
                 "false"
             } else {
                 "true"
             }
         }
-        Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Bytes | Kind::UnsignedBytes => "0x7b",
-        Kind::Duration => "1h1m1.5s",
-        Kind::Text | Kind::Set | Kind::List => "-other,value",
-        Kind::Urls | Kind::Origins => "http://b:2,http://a:1",
-        Kind::OneOf(words) | Kind::SomeOf(words) => words[1],
-        Kind::Gates => "AllAlpha=true",
+        FlagSyntax::Int
+        | FlagSyntax::Uint
+        | FlagSyntax::Uint32
+        | FlagSyntax::Bytes
+        | FlagSyntax::UnsignedBytes => "0x7b",
+        FlagSyntax::Duration => "1h1m1.5s",
+        FlagSyntax::Text | FlagSyntax::Set | FlagSyntax::List => "-other,value",
+        FlagSyntax::Urls | FlagSyntax::Origins => "http://b:2,http://a:1",
+        FlagSyntax::OneOf(words) | FlagSyntax::SomeOf(words) => words[1],
+        FlagSyntax::Gates => "AllAlpha=true",
     }
 }
 
@@ -96,19 +100,19 @@ fn table_of_flags_is_complete_and_consistent() {
 fn every_flag_is_parsed_in_all_notations() {
     for flag in FLAGS {
         let value = other_value(flag);
-        let expected = Value::parse(flag.kind, value).expect("the value is valid");
+        let expected = ParsedValue::parse(flag.kind, value).expect("the value is valid");
         assert!(!flag.means_default(&expected), "{}", flag.name);
         for dashes in ["-", "--"] {
             let name = format!("{dashes}{}", flag.name);
             let mut notations = vec![vec![format!("{name}={value}")]];
             // A boolean flag takes no separate value. Its other notation is `--flag` without a value.
             match (flag.kind, value) {
-                (Kind::Bool, "true") => notations.push(vec![name]),
-                (Kind::Bool, _) => notations.push(vec![name.clone(), format!("{name}=F")]),
+                (FlagSyntax::Bool, "true") => notations.push(vec![name]),
+                (FlagSyntax::Bool, _) => notations.push(vec![name.clone(), format!("{name}=F")]),
                 _ => notations.push(vec![name, value.to_owned()]),
             }
             for arguments in notations {
-                let mut report = Report::default();
+                let mut report = ConfigReport::default();
                 let line = command_line::parse(&arguments, &mut report);
                 assert_eq!(line.settings.get(flag.name), Some(&expected), "{arguments:?}");
                 assert_eq!(report.problems, [], "{arguments:?}");
@@ -120,13 +124,13 @@ fn every_flag_is_parsed_in_all_notations() {
 #[test]
 fn every_variable_sets_its_flag() {
     for flag in FLAGS.iter().filter(|flag| flag.name != "version") {
-        let mut settings = Settings::default();
+        let mut settings = GivenFlags::default();
         let variables = [(flag.variable(), other_value(flag).to_owned())];
-        let mut report = Report::default();
+        let mut report = ConfigReport::default();
         environment::read(&variables, &mut settings, &mut report);
         assert_eq!(
             settings.get(flag.name),
-            Some(&Value::parse(flag.kind, other_value(flag)).expect("the value is valid"))
+            Some(&ParsedValue::parse(flag.kind, other_value(flag)).expect("the value is valid"))
         );
         assert_eq!((report.notes.len(), report.warnings.len()), (1, 0), "{}", flag.name);
         assert_eq!((report.problems.len(), report.misspelt.len()), (0, 0), "{}", flag.name);
@@ -139,12 +143,12 @@ fn every_key_of_the_file_sets_its_flag() {
         let value = other_value(flag);
         let keys: Vec<&str> = flag.file_key.split('/').collect();
         let text = format!("{{{}: '{value}'{}", keys.join(": {"), "}".repeat(keys.len()));
-        let mut report = Report::default();
+        let mut report = ConfigReport::default();
         let settings = file::read("f.yml", &text, &mut report);
         assert_eq!((report.problems.len(), report.misspelt.len()), (0, 0), "{text}");
         assert_eq!(
             settings.get(flag.name),
-            Some(&Value::parse(flag.kind, value).expect("the value is valid")),
+            Some(&ParsedValue::parse(flag.kind, value).expect("the value is valid")),
             "{text}"
         );
     }
@@ -152,19 +156,19 @@ fn every_key_of_the_file_sets_its_flag() {
 
 #[test]
 fn status_decides_what_another_value_does() {
-    for flag in FLAGS.iter().filter(|flag| flag.status != Status::Supported) {
+    for flag in FLAGS.iter().filter(|flag| flag.status != FlagSupport::Supported) {
         let text = if flag.name.starts_with("tls-") { "TLS1.3" } else { other_value(flag) };
         let result = run_with(&[&format!("--{}={text}", flag.name)], &[], None);
         let default = format!("--{}={}", flag.name, flag.default);
         match flag.status {
-            Status::Unsupported => {
+            FlagSupport::Unsupported => {
                 let refused = result.expect_err("the value would be ignored");
                 let problems = vec![format!("--{} is not supported yet", flag.name)];
-                assert_eq!(refused, Exit { code: 1, problems });
+                assert_eq!(refused, StartRefusal { code: 1, problems });
                 let plain = config(&[]).remarks.warnings;
                 assert_eq!(config(&[&default]).remarks.warnings, plain, "{}", flag.name);
             }
-            Status::NoEffect(reason) => {
+            FlagSupport::NoEffect(reason) => {
                 let warning = format!("--{} has no effect: {reason}", flag.name);
                 assert_eq!(
                     config_of(result).remarks.warnings.iter().filter(|text| **text == warning).count(),
@@ -172,11 +176,11 @@ fn status_decides_what_another_value_does() {
                 );
                 assert!(!config(&[&default]).remarks.warnings.contains(&warning), "{}", flag.name);
             }
-            Status::Deprecated(warning) => {
+            FlagSupport::Deprecated(warning) => {
                 assert!(config_of(result).remarks.warnings.iter().any(|text| text == warning))
             }
-            Status::OnlyDefault => assert_eq!(result.expect_err("the value is invalid").code, 1),
-            Status::Supported => {}
+            FlagSupport::OnlyDefault => assert_eq!(result.expect_err("the value is invalid").code, 1),
+            FlagSupport::Supported => {}
         }
     }
 }
@@ -390,7 +394,7 @@ fn flag_that_is_also_set_by_a_variable_is_refused() {
     }
     let exit = run_with(&[], &[("ETCD_MAX_TXN_OPS", "x")], None).expect_err("the value is not a number");
     let problem = "invalid value \"x\" for ETCD_MAX_TXN_OPS: parse error; write a whole number, 0 or more";
-    assert_eq!(exit, Exit { code: 1, problems: vec![problem.to_owned()] });
+    assert_eq!(exit, StartRefusal { code: 1, problems: vec![problem.to_owned()] });
 }
 
 #[test]
@@ -579,6 +583,6 @@ fn retention_is_read_as_by_etcd() {
         let exit =
             run_with(&[&format!("--auto-compaction-retention={invalid}")], &[], None).expect_err(invalid);
         let text = format!("error parsing CompactionRetention: time: invalid duration {invalid:?}");
-        assert_eq!(exit, Exit { code: 1, problems: vec![text] });
+        assert_eq!(exit, StartRefusal { code: 1, problems: vec![text] });
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Source: etcd 3.7.4 server/embed/config_tracing.go.
 
-use super::report::Report;
-use super::value::Settings;
+use super::report::ConfigReport;
+use super::value::GivenFlags;
 
 const RATE_MAX: u32 = 1_000_000;
 
@@ -19,7 +19,7 @@ pub(crate) struct TraceSettings {
 
 impl TraceSettings {
     /// `None`: tracing is off, and so its flags are not checked.
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> Option<TraceSettings> {
+    pub(super) fn read(settings: &GivenFlags, report: &mut ConfigReport) -> Option<TraceSettings> {
         if !settings.bool("enable-distributed-tracing") {
             return None;
         }

@@ -10,12 +10,12 @@ use thiserror::Error;
 
 use super::gates::{self, GateError};
 use super::size;
-use super::table::{Flag, Kind};
+use super::table::{FlagSyntax, ServerFlag};
 use super::url::Url;
 
 /// A parsed value of a flag, checked against the syntax of its kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub enum ParsedValue {
     Bool(bool),
     Int(i64),
     Uint(u64),
@@ -55,43 +55,47 @@ impl From<NumberFault> for ValueError {
     }
 }
 
-impl Value {
-    pub fn parse(kind: Kind, text: &str) -> Result<Value, ValueError> {
+impl ParsedValue {
+    pub fn parse(kind: FlagSyntax, text: &str) -> Result<ParsedValue, ValueError> {
         let fault = |error: NumberError| error.fault;
         let urls = || Url::parse_list(text).map_err(ValueError::Url);
         match kind {
-            Kind::Bool => Ok(Value::Bool(parse_bool(text).map_err(fault)?)),
-            Kind::Int => Ok(Value::Int(parse_int(text, 0).map_err(fault)?)),
-            Kind::Uint => Ok(Value::Uint(parse_uint(text, 0).map_err(fault)?)),
-            Kind::Bytes => match size::with_unit(text) {
-                Some(bytes) => i64::try_from(bytes?).map(Value::Int).map_err(|_| ValueError::Range),
-                None => Value::parse(Kind::Int, text),
+            FlagSyntax::Bool => Ok(ParsedValue::Bool(parse_bool(text).map_err(fault)?)),
+            FlagSyntax::Int => Ok(ParsedValue::Int(parse_int(text, 0).map_err(fault)?)),
+            FlagSyntax::Uint => Ok(ParsedValue::Uint(parse_uint(text, 0).map_err(fault)?)),
+            FlagSyntax::Bytes => match size::with_unit(text) {
+                Some(bytes) => i64::try_from(bytes?).map(ParsedValue::Int).map_err(|_| ValueError::Range),
+                None => ParsedValue::parse(FlagSyntax::Int, text),
             },
-            Kind::UnsignedBytes => match size::with_unit(text) {
-                Some(bytes) => Ok(Value::Uint(bytes?)),
-                None => Value::parse(Kind::Uint, text),
+            FlagSyntax::UnsignedBytes => match size::with_unit(text) {
+                Some(bytes) => Ok(ParsedValue::Uint(bytes?)),
+                None => ParsedValue::parse(FlagSyntax::Uint, text),
             },
-            Kind::Uint32 => Ok(Value::Uint(parse_uint::<u32>(text, 0).map_err(ValueError::Uint32)?.into())),
-            Kind::Duration => duration::parse_ns(text).map(Value::Duration).map_err(|_| ValueError::Syntax),
-            Kind::Text => Ok(Value::Text(text.to_owned())),
-            Kind::Urls if text.is_empty() => Ok(Value::Urls(Vec::new())),
-            Kind::Urls => urls().map(Value::Urls),
-            Kind::Origins if text == "*" => Ok(Value::List(vec![text.to_owned()])),
-            Kind::Origins => Ok(Value::List(urls()?.iter().map(Url::to_string).collect())),
-            Kind::Set => {
+            FlagSyntax::Uint32 => {
+                Ok(ParsedValue::Uint(parse_uint::<u32>(text, 0).map_err(ValueError::Uint32)?.into()))
+            }
+            FlagSyntax::Duration => {
+                duration::parse_ns(text).map(ParsedValue::Duration).map_err(|_| ValueError::Syntax)
+            }
+            FlagSyntax::Text => Ok(ParsedValue::Text(text.to_owned())),
+            FlagSyntax::Urls if text.is_empty() => Ok(ParsedValue::Urls(Vec::new())),
+            FlagSyntax::Urls => urls().map(ParsedValue::Urls),
+            FlagSyntax::Origins if text == "*" => Ok(ParsedValue::List(vec![text.to_owned()])),
+            FlagSyntax::Origins => Ok(ParsedValue::List(urls()?.iter().map(Url::to_string).collect())),
+            FlagSyntax::Set => {
                 let mut list = split(text);
                 list.sort();
                 list.dedup();
-                Ok(Value::List(list))
+                Ok(ParsedValue::List(list))
             }
-            Kind::List => Ok(Value::List(split(text))),
-            Kind::OneOf(words) if words.contains(&text) => Ok(Value::Text(text.to_owned())),
-            Kind::OneOf(_) => Err(ValueError::UnknownWord),
-            Kind::SomeOf(words) => match text.split(',').find(|word| !words.contains(word)) {
+            FlagSyntax::List => Ok(ParsedValue::List(split(text))),
+            FlagSyntax::OneOf(words) if words.contains(&text) => Ok(ParsedValue::Text(text.to_owned())),
+            FlagSyntax::OneOf(_) => Err(ValueError::UnknownWord),
+            FlagSyntax::SomeOf(words) => match text.split(',').find(|word| !words.contains(word)) {
                 Some(word) => Err(ValueError::UnknownItem(word.to_owned())),
-                None => Ok(Value::Text(text.to_owned())),
+                None => Ok(ParsedValue::Text(text.to_owned())),
             },
-            Kind::Gates => Ok(Value::Gates(gates::parse(text)?)),
+            FlagSyntax::Gates => Ok(ParsedValue::Gates(gates::parse(text)?)),
         }
     }
 }
@@ -124,26 +128,26 @@ impl SourceText {
 
 /// The flags that were set. All other flags have their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings {
-    values: BTreeMap<&'static str, (Value, SourceText)>,
+pub struct GivenFlags {
+    values: BTreeMap<&'static str, (ParsedValue, SourceText)>,
 }
 
 macro_rules! getters {
     ($($method:ident $variant:ident $type:ty;)*) => {
         $(pub fn $method(&self, name: &str) -> $type {
             match self.value(name) {
-                Value::$variant(value) => value,
+                ParsedValue::$variant(value) => value,
                 other => panic!("--{name} has a value of another kind: {other:?}"),
             }
         })*
     };
 }
 
-impl Settings {
-    pub fn set(&mut self, flag: &'static Flag, value: Value, written: SourceText) {
+impl GivenFlags {
+    pub fn set(&mut self, flag: &'static ServerFlag, value: ParsedValue, written: SourceText) {
         // An empty URL list does not clear the default.
         // Source: etcd v3.7.4 pkg/flags/unique_urls.go (Set, Allowed).
-        let effective = if flag.kind == Kind::Urls && value == Value::Urls(Vec::new()) {
+        let effective = if flag.kind == FlagSyntax::Urls && value == ParsedValue::Urls(Vec::new()) {
             flag.default_value()
         } else {
             value
@@ -156,7 +160,7 @@ impl Settings {
         self.values.contains_key(name)
     }
 
-    pub fn get(&self, name: &str) -> Option<&Value> {
+    pub fn get(&self, name: &str) -> Option<&ParsedValue> {
         self.values.get(name).map(|(value, _)| value)
     }
 
@@ -168,7 +172,7 @@ impl Settings {
     /// Whether a feature gate is enabled.
     pub fn is_gate_open(&self, name: &str) -> bool {
         let is_changed = match self.get("feature-gates") {
-            Some(Value::Gates(changed)) => changed.iter().any(|(gate, _)| *gate == name),
+            Some(ParsedValue::Gates(changed)) => changed.iter().any(|(gate, _)| *gate == name),
             _ => false,
         };
         gates::GATES.iter().any(|gate| gate.name == name && gate.default != is_changed)
@@ -179,7 +183,7 @@ impl Settings {
         Duration::from_nanos(self.duration_ns(name).max(0).cast_unsigned())
     }
 
-    fn value(&self, name: &str) -> Value {
+    fn value(&self, name: &str) -> ParsedValue {
         let flag = super::table::find_any(name).expect("callers use only flags in the table");
         self.get(name).cloned().unwrap_or_else(|| flag.default_value())
     }

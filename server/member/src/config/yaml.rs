@@ -18,32 +18,32 @@ const COPIED_NODES_MAX: usize = 10_000;
 const COPIED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Node {
+pub enum YamlNode {
     /// `plain`: the text has no quotes. Only then do `null` and an empty text mean that there is no value.
     Scalar {
         text: String,
         plain: bool,
     },
-    List(Vec<Node>),
+    List(Vec<YamlNode>),
     /// The entries in the order of the file, including repeated keys.
-    Map(Vec<Entry>),
+    Map(Vec<YamlEntry>),
 }
 
 /// A key of a map, and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct YamlEntry {
     pub key: String,
     /// Line of the key, counted from 1.
     pub line: usize,
     /// Whether the entry was copied from another map by `<<`.
     pub is_merged: bool,
-    pub value: Node,
+    pub value: YamlNode,
 }
 
-impl Node {
+impl YamlNode {
     /// The entry at a path of keys joined with `/`. If a key is repeated, the last entry is used. Case is ignored, as
     /// in etcd.
-    pub fn entry(&self, path: &str) -> Option<&Entry> {
+    pub fn entry(&self, path: &str) -> Option<&YamlEntry> {
         let (parent, key) = match path.rsplit_once('/') {
             Some((parent, key)) => (&self.entry(parent)?.value, key),
             None => (self, path),
@@ -52,16 +52,16 @@ impl Node {
     }
 
     /// The entries of a map; empty for other nodes.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[YamlEntry] {
         match self {
-            Node::Map(entries) => entries,
-            Node::Scalar { .. } | Node::List(_) => &[],
+            YamlNode::Map(entries) => entries,
+            YamlNode::Scalar { .. } | YamlNode::List(_) => &[],
         }
     }
 
     pub fn is_null(&self) -> bool {
         match self {
-            Node::Scalar { text, plain: true } => {
+            YamlNode::Scalar { text, plain: true } => {
                 matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL")
             }
             _ => false,
@@ -71,27 +71,27 @@ impl Node {
     /// Whether the node is null, an empty text, false, 0, or an empty list or map.
     pub fn is_empty(&self) -> bool {
         match self {
-            Node::Scalar { text, .. } => self.is_null() || matches!(text.as_str(), "" | "0" | "false"),
-            Node::List(items) => items.is_empty(),
-            Node::Map(entries) => entries.is_empty(),
+            YamlNode::Scalar { text, .. } => self.is_null() || matches!(text.as_str(), "" | "0" | "false"),
+            YamlNode::List(items) => items.is_empty(),
+            YamlNode::Map(entries) => entries.is_empty(),
         }
     }
 
     /// The number of nodes in this subtree.
     fn count(&self) -> usize {
         1 + match self {
-            Node::Scalar { .. } => 0,
-            Node::List(items) => items.iter().map(Node::count).sum(),
-            Node::Map(entries) => entries.iter().map(|entry| entry.value.count()).sum(),
+            YamlNode::Scalar { .. } => 0,
+            YamlNode::List(items) => items.iter().map(YamlNode::count).sum(),
+            YamlNode::Map(entries) => entries.iter().map(|entry| entry.value.count()).sum(),
         }
     }
 
     /// The length of the keys and scalars in this subtree.
     fn text_bytes(&self) -> usize {
         match self {
-            Node::Scalar { text, .. } => text.len(),
-            Node::List(items) => items.iter().map(Node::text_bytes).sum(),
-            Node::Map(entries) => {
+            YamlNode::Scalar { text, .. } => text.len(),
+            YamlNode::List(items) => items.iter().map(YamlNode::text_bytes).sum(),
+            YamlNode::Map(entries) => {
                 entries.iter().map(|entry| entry.key.len() + entry.value.text_bytes()).sum()
             }
         }
@@ -126,8 +126,8 @@ pub enum TreeError {
 
 /// A list or map that is not complete. A map also contains the key of the next value.
 enum Incomplete {
-    List(Vec<Node>),
-    Map(Vec<Entry>, Option<Key>),
+    List(Vec<YamlNode>),
+    Map(Vec<YamlEntry>, Option<Key>),
 }
 
 enum Key {
@@ -139,7 +139,7 @@ enum Key {
 
 impl Incomplete {
     /// Adds a node, which begins at `line`.
-    fn take(&mut self, node: Node, line: usize) -> Result<(), TreeError> {
+    fn take(&mut self, node: YamlNode, line: usize) -> Result<(), TreeError> {
         let (entries, key) = match self {
             Incomplete::List(items) => {
                 items.push(node);
@@ -149,36 +149,36 @@ impl Incomplete {
         };
         match (key.take(), node) {
             (Some(Key::Text(key, line)), value) => {
-                entries.push(Entry { key, line, is_merged: false, value });
+                entries.push(YamlEntry { key, line, is_merged: false, value });
             }
             (Some(Key::Merge), value) => merge(entries, value)?,
-            (None, Node::Scalar { text, plain: true }) if text == "<<" => *key = Some(Key::Merge),
-            (None, Node::Scalar { text, .. }) => *key = Some(Key::Text(text, line)),
+            (None, YamlNode::Scalar { text, plain: true }) if text == "<<" => *key = Some(Key::Merge),
+            (None, YamlNode::Scalar { text, .. }) => *key = Some(Key::Text(text, line)),
             (None, _) => return Err(TreeError::Key),
         }
         Ok(())
     }
 
-    fn end(self) -> Node {
+    fn end(self) -> YamlNode {
         match self {
-            Incomplete::List(items) => Node::List(items),
-            Incomplete::Map(entries, _) => Node::Map(entries),
+            Incomplete::List(items) => YamlNode::List(items),
+            Incomplete::Map(entries, _) => YamlNode::Map(entries),
         }
     }
 }
 
 /// Adds the entries of a map, or of a list of maps, in which the first map has precedence. The new entries replace
 /// those before `<<`, and are replaced by those after it, as in etcd.
-fn merge(entries: &mut Vec<Entry>, value: Node) -> Result<(), TreeError> {
+fn merge(entries: &mut Vec<YamlEntry>, value: YamlNode) -> Result<(), TreeError> {
     let maps = match value {
-        Node::List(maps) => maps,
+        YamlNode::List(maps) => maps,
         map => vec![map],
     };
     for map in maps.into_iter().rev() {
-        let Node::Map(merged) = map else {
+        let YamlNode::Map(merged) = map else {
             return Err(TreeError::Merge);
         };
-        entries.extend(merged.into_iter().map(|entry| Entry { is_merged: true, ..entry }));
+        entries.extend(merged.into_iter().map(|entry| YamlEntry { is_merged: true, ..entry }));
     }
     Ok(())
 }
@@ -188,7 +188,7 @@ fn merge(entries: &mut Vec<Entry>, value: Node) -> Result<(), TreeError> {
 struct TreeBuilder {
     /// The incomplete lists and maps, each with the number of its anchor, or 0.
     open: Vec<(usize, Incomplete)>,
-    anchors: HashMap<usize, Node>,
+    anchors: HashMap<usize, YamlNode>,
     /// What aliases have copied.
     copied_nodes: usize,
     copied_bytes: usize,
@@ -196,10 +196,10 @@ struct TreeBuilder {
 
 impl TreeBuilder {
     /// Handles an event. Returns the document at its end.
-    fn read(&mut self, event: Event<'_>, line: usize) -> Result<Option<Node>, TreeError> {
+    fn read(&mut self, event: Event<'_>, line: usize) -> Result<Option<YamlNode>, TreeError> {
         let (anchor, node) = match event {
             Event::Scalar(text, style, anchor, _) => {
-                (anchor, Node::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain })
+                (anchor, YamlNode::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain })
             }
             Event::SequenceStart(anchor, _) => return self.begin(anchor, Incomplete::List(Vec::new())),
             Event::MappingStart(anchor, _) => return self.begin(anchor, Incomplete::Map(Vec::new(), None)),
@@ -220,7 +220,7 @@ impl TreeBuilder {
         }
     }
 
-    fn begin(&mut self, anchor: usize, open: Incomplete) -> Result<Option<Node>, TreeError> {
+    fn begin(&mut self, anchor: usize, open: Incomplete) -> Result<Option<YamlNode>, TreeError> {
         if self.open.len() == DEPTH_MAX {
             return Err(TreeError::Depth);
         }
@@ -229,7 +229,7 @@ impl TreeBuilder {
     }
 
     /// Copies the node to which an alias refers. The parser has already refused aliases without an anchor.
-    fn copy_alias(&mut self, anchor: usize) -> Result<Node, TreeError> {
+    fn copy_alias(&mut self, anchor: usize) -> Result<YamlNode, TreeError> {
         let node = self.anchors.get(&anchor).ok_or(TreeError::Cycle)?;
         self.copied_nodes += node.count();
         self.copied_bytes += node.text_bytes();
@@ -241,7 +241,7 @@ impl TreeBuilder {
 }
 
 /// Parses the first document; `None` if the file has none.
-pub fn parse(text: &str) -> Result<Option<Node>, YamlError> {
+pub fn parse(text: &str) -> Result<Option<YamlNode>, YamlError> {
     read(text).or_else(|why| {
         // YAML allows tabs between a key and its value, but the parser library does not.
         let spaced: String = text.split_inclusive('\n').map(without_inner_tabs).collect();
@@ -264,7 +264,7 @@ fn without_inner_tabs(line: &str) -> String {
     format!("{indentation}{}", rest.replace('\t', " "))
 }
 
-fn read(text: &str) -> Result<Option<Node>, YamlError> {
+fn read(text: &str) -> Result<Option<YamlNode>, YamlError> {
     let mut reader = TreeBuilder::default();
     for event in Parser::new_from_str(text) {
         let (event, span) = event?;
@@ -281,11 +281,11 @@ fn read(text: &str) -> Result<Option<Node>, YamlError> {
 mod tests {
     use super::*;
 
-    fn scalar(text: &str, plain: bool) -> Option<Node> {
-        Some(Node::Scalar { text: text.to_owned(), plain })
+    fn scalar(text: &str, plain: bool) -> Option<YamlNode> {
+        Some(YamlNode::Scalar { text: text.to_owned(), plain })
     }
 
-    fn at(root: &Node, path: &str) -> Option<Node> {
+    fn at(root: &YamlNode, path: &str) -> Option<YamlNode> {
         root.entry(path).map(|entry| entry.value.clone())
     }
 

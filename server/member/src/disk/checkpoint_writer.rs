@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Disk;
 use super::log_writer::describe;
 use super::scrubber::{Scrubber, read_back};
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::metrics::DiskMetrics;
 
 /// The checkpoint writer's disk, queues and metrics.
@@ -20,7 +20,7 @@ pub struct CheckpointWriter<D> {
     pub disk: D,
     pub checkpoints: Checkpoints,
     pub steps: mpsc::UnboundedReceiver<CheckpointStep>,
-    pub events: mpsc::UnboundedSender<Event>,
+    pub events: mpsc::UnboundedSender<WorkerEvent>,
     pub metrics: DiskMetrics,
 }
 
@@ -58,7 +58,7 @@ impl<D: Disk> CheckpointWriter<D> {
             if ok && is_end {
                 self.metrics.record_checkpoint(began.elapsed(), step_began.elapsed());
             }
-            if self.events.send(Event::Input(Input::Checkpointed { ok })).is_err() {
+            if self.events.send(WorkerEvent::Input(Input::Checkpointed { ok })).is_err() {
                 return;
             }
         }
@@ -77,7 +77,7 @@ impl<D: Disk> CheckpointWriter<D> {
                 tracing::error!(error = %damaged, "a snapshot is damaged and will be replaced; check the disk");
                 self.metrics.damaged_checkpoints.inc();
                 self.checkpoints.on_damaged(damaged.index);
-                self.events.send(Event::Input(Input::DamagedCheckpoint(damaged.index))).ok()?;
+                self.events.send(WorkerEvent::Input(Input::DamagedCheckpoint(damaged.index))).ok()?;
             }
         }
     }

@@ -25,10 +25,10 @@ use holdfast_core::checkpoint;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, watermark};
 pub(super) use owner::check_not_copied;
-pub use refusal::Refusal;
+pub use refusal::DirectoryRefusal;
 pub(crate) use removed::Cause;
+pub use survey::ChosenLog;
 pub(super) use survey::ETCD_SNAPSHOTS;
-pub use survey::Survey;
 use tracing::warn;
 
 use crate::disk::durable::PROBE_FILE;
@@ -70,23 +70,23 @@ impl DataDir {
     /// `dir`.
     ///
     /// Errors: those of `inspect` and `prepare`. Files of other programs are never changed.
-    pub fn open(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, Refusal> {
+    pub fn open(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, DirectoryRefusal> {
         let mut directory = DataDir::inspect(dir, wal_dir)?;
         directory.prepare()?;
         Ok(directory)
     }
 
     /// Finds the log, and locks what exists. Nothing is changed.
-    /// Errors: those of `Survey::of`, or another process uses the directory.
-    pub fn inspect(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, Refusal> {
-        DataDir::lock_and_survey(dir, || Survey::of(dir, wal_dir))
+    /// Errors: those of `ChosenLog::of`, or another process uses the directory.
+    pub fn inspect(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, DirectoryRefusal> {
+        DataDir::lock_and_survey(dir, || ChosenLog::of(dir, wal_dir))
     }
 
     /// Like `inspect`, for data that is to be set aside. Its log, or everything else, may be missing.
-    pub(crate) fn inspect_remains(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, Refusal> {
-        DataDir::lock_and_survey(dir, || match Survey::of(dir, wal_dir) {
-            Err(Refusal::MissingLog { log, .. } | Refusal::MissingData { log, .. }) => {
-                Ok(Survey { log, newest_segment: None })
+    pub(crate) fn inspect_remains(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, DirectoryRefusal> {
+        DataDir::lock_and_survey(dir, || match ChosenLog::of(dir, wal_dir) {
+            Err(DirectoryRefusal::MissingLog { log, .. } | DirectoryRefusal::MissingData { log, .. }) => {
+                Ok(ChosenLog { log, newest_segment: None })
             }
             survey => survey,
         })
@@ -94,22 +94,22 @@ impl DataDir {
 
     fn lock_and_survey(
         dir: &Path,
-        survey: impl FnOnce() -> Result<Survey, Refusal>,
-    ) -> Result<DataDir, Refusal> {
+        survey: impl FnOnce() -> Result<ChosenLog, DirectoryRefusal>,
+    ) -> Result<DataDir, DirectoryRefusal> {
         let member = dir.join(MEMBER);
         let member_lock = lock(dir, &member.join(LOCK), OpenOptions::new().write(true))?;
-        let Survey { log: wal, newest_segment } = survey()?;
+        let ChosenLog { log: wal, newest_segment } = survey()?;
         let log_lock = lock(&wal, &wal, OpenOptions::new().read(true))?;
         let dir = dir.to_owned();
         Ok(DataDir { member, wal, newest_segment, dir, member_lock, log_lock, is_prepared: false })
     }
 
     /// Moves the data to `DIR/removed`, which keeps two such copies. The directory is then empty.
-    pub fn set_aside(&mut self) -> Result<(), Refusal> {
+    pub fn set_aside(&mut self) -> Result<(), DirectoryRefusal> {
         self.set_aside_for(Cause::Removal)
     }
 
-    pub(crate) fn set_aside_for(&mut self, cause: Cause) -> Result<(), Refusal> {
+    pub(crate) fn set_aside_for(&mut self, cause: Cause) -> Result<(), DirectoryRefusal> {
         let aside = self.dir.join(REMOVED);
         let log = fs::canonicalize(&self.wal).ok().filter(|_| self.has_wal_dir());
         // A `--wal-dir` in the member directory moves with it.
@@ -126,7 +126,7 @@ impl DataDir {
     }
 
     /// Completes a `set_aside` in the data directory `dir` that a crash has interrupted.
-    pub(crate) fn finish_setting_aside(dir: &Path) -> Result<(), Refusal> {
+    pub(crate) fn finish_setting_aside(dir: &Path) -> Result<(), DirectoryRefusal> {
         // A member directory is created only after that, so the segments in its `--wal-dir` are its own.
         if dir.join(MEMBER).exists() { Ok(()) } else { removed::finish(&dir.join(REMOVED)) }
     }
@@ -138,7 +138,7 @@ impl DataDir {
 
     /// Creates and locks what is missing, and links the log. Further calls have no effect.
     /// Errors: another process uses the directory, or the file system reports an error.
-    pub fn prepare(&mut self) -> Result<(), Refusal> {
+    pub fn prepare(&mut self) -> Result<(), DirectoryRefusal> {
         if std::mem::replace(&mut self.is_prepared, true) {
             return Ok(());
         }
@@ -167,7 +167,7 @@ impl DataDir {
             flush_parents(&self.wal);
         }
         if !is_same(&self.wal, &link) {
-            link_log(&self.dir, &self.wal).map_err(Refusal::io("link", &link))?;
+            link_log(&self.dir, &self.wal).map_err(DirectoryRefusal::io("link", &link))?;
         }
         self.wal = link;
         if self.wal.is_symlink()
@@ -176,7 +176,7 @@ impl DataDir {
             warn!(%error, "cannot write member/location; a copy of the data directory may not be recognized");
         }
         for path in [&self.dir, &self.member] {
-            flush_directory(path).map_err(Refusal::io("flush directory", path))?;
+            flush_directory(path).map_err(DirectoryRefusal::io("flush directory", path))?;
         }
         self.warn_of_strays();
         Ok(())
@@ -245,7 +245,7 @@ fn is_own_path(path: &Path) -> bool {
 }
 
 /// The directory in which a start without `--wal-dir` looks for the log of the data directory `dir`. It may not exist.
-/// For a copy of a data directory, it may be the log of the original, which `Survey::of` refuses.
+/// For a copy of a data directory, it may be the log of the original, which `ChosenLog::of` refuses.
 pub fn log_directory(dir: &Path) -> PathBuf {
     let link = dir.join(LINK);
     fs::read_link(&link).map_or(link, |target| dir.join(MEMBER).join(target))
@@ -281,8 +281,12 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     id(one).is_some_and(|one| Some(one) == id(other))
 }
 
-pub(super) fn create_private(path: &Path) -> Result<(), Refusal> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Refusal::io("create directory", path))
+pub(super) fn create_private(path: &Path) -> Result<(), DirectoryRefusal> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+        .map_err(DirectoryRefusal::io("create directory", path))
 }
 
 /// Makes `member/wal` a link to `wal_dir`. If it is a directory with files, that is kept under another name.
@@ -301,24 +305,24 @@ pub(super) fn link_log(dir: &Path, wal_dir: &Path) -> io::Result<()> {
 }
 
 /// Locks a file or directory; `None` if it does not exist. `dir`: what the lock protects.
-pub(super) fn lock(dir: &Path, path: &Path, options: &OpenOptions) -> Result<Option<File>, Refusal> {
+pub(super) fn lock(dir: &Path, path: &Path, options: &OpenOptions) -> Result<Option<File>, DirectoryRefusal> {
     let file = match options.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened.map_err(Refusal::io("open", path))?,
+        opened => opened.map_err(DirectoryRefusal::io("open", path))?,
     };
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Err(Refusal::Locked { dir: dir.to_path_buf() }),
-        Err(TryLockError::Error(error)) => Err(Refusal::io("lock", path)(error)),
+        Err(TryLockError::WouldBlock) => Err(DirectoryRefusal::Locked { dir: dir.to_path_buf() }),
+        Err(TryLockError::Error(error)) => Err(DirectoryRefusal::io("lock", path)(error)),
     }
 }
 
 /// Creates and removes a file, so that a read-only directory is reported at the start, not when the next segment is
 /// created. A full disk is accepted, because the existing segments may have free space.
-fn check_writable(dir: &Path) -> Result<(), Refusal> {
+fn check_writable(dir: &Path) -> Result<(), DirectoryRefusal> {
     let path = dir.join(".touch");
     match File::create(&path).and_then(|_| fs::remove_file(&path)) {
-        Err(error) if !is_disk_full(&error) => Err(Refusal::io("write in", dir)(error)),
+        Err(error) if !is_disk_full(&error) => Err(DirectoryRefusal::io("write in", dir)(error)),
         _ => Ok(()),
     }
 }

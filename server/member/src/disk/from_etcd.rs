@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::checkpoint;
 use holdfast_core::lease::ttl_min_s;
-use holdfast_core::wal::{self, Layout, LayoutConfig, Resume};
+use holdfast_core::wal::{self, Layout, LayoutConfig, LogResume};
 use holdfast_net::from_etcd::{DATABASE, EtcdMember, Rules, Unusable, is_segment};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use thiserror::Error;
 use tracing::info;
 
 use super::RealDisk;
-use super::data_dir::{MEMBER, Refusal, create_private, flush_directory, is_same, lock, names};
+use super::data_dir::{DirectoryRefusal, MEMBER, create_private, flush_directory, is_same, lock, names};
 use super::durable::FlushMethod;
 use super::restore::{perform, remove_own_segments, write_checkpoint};
 use crate::config::ServerConfig;
@@ -66,7 +66,7 @@ pub enum NotConverted {
     )]
     Exchange { member: PathBuf, error: io::Error },
     #[error("--from-etcd: {0}; etcd can continue with its files")]
-    Directory(#[from] Refusal),
+    Directory(#[from] DirectoryRefusal),
 }
 
 /// The directory of a stopped etcd member.
@@ -128,17 +128,22 @@ impl EtcdDirectory {
     }
 
     /// Removes what an attempt has written before the exchange.
-    fn clean_up(&self) -> Result<(), Refusal> {
+    fn clean_up(&self) -> Result<(), DirectoryRefusal> {
         let staging = self.dir.join(STAGING);
         assert!(!has_etcd_data(&staging), "`finish` has moved etcd's files aside");
         if staging.exists() {
-            fs::remove_dir_all(&staging).map_err(Refusal::io("remove", &staging))?;
+            fs::remove_dir_all(&staging).map_err(DirectoryRefusal::io("remove", &staging))?;
         }
         self.wal_dir.as_deref().map_or(Ok(()), remove_own_segments)
     }
 
     /// Writes a complete member directory, and flushes it.
-    async fn write(&self, staged: &Path, member: EtcdMember, progress: &Progress) -> Result<(), Refusal> {
+    async fn write(
+        &self,
+        staged: &Path,
+        member: EtcdMember,
+        progress: &Progress,
+    ) -> Result<(), DirectoryRefusal> {
         let EtcdMember { identity, state, hard, entries, .. } = member;
         let log = staged.join(wal::segment::DIR);
         create_private(&staged.join(checkpoint::files::DIR))?;
@@ -146,17 +151,17 @@ impl EtcdDirectory {
             Some(wal_dir) => fs::canonicalize(wal_dir)
                 .and_then(|target| std::os::unix::fs::symlink(target, &log))
                 .and_then(|()| fs::write(staged.join(OBSTACLE), ""))
-                .map_err(Refusal::io("link", &log))?,
+                .map_err(DirectoryRefusal::io("link", &log))?,
             None => create_private(&log)?,
         }
         let write = async {
             let mut disk = RealDisk::new(staged, FlushMethod::probe(&log)?);
             write_checkpoint(&mut disk, &state, identity, || progress.advance()).await?;
-            let mut layout = Layout::new(identity, LayoutConfig::default(), Resume::default());
+            let mut layout = Layout::new(identity, LayoutConfig::default(), LogResume::default());
             perform(&mut disk, layout.begin_with(hard, entries, rand::random())).await?;
             [staged, &self.dir.join(STAGING), &self.dir].into_iter().try_for_each(flush_directory)
         };
-        write.await.map_err(Refusal::io("write in", staged))
+        write.await.map_err(DirectoryRefusal::io("write in", staged))
     }
 }
 
@@ -195,7 +200,7 @@ pub fn rules(config: &ServerConfig) -> Rules {
     Rules::new(ttl_min_s(config.raft.election_ticks().into(), heartbeat_ns), config.cluster.max_learners)
 }
 
-fn lock_for_reading(dir: &Path, path: &Path) -> Result<Option<File>, Refusal> {
+fn lock_for_reading(dir: &Path, path: &Path) -> Result<Option<File>, DirectoryRefusal> {
     lock(dir, path, File::options().read(true))
 }
 
@@ -210,28 +215,32 @@ pub fn is_unfinished(dir: &Path) -> bool {
 
 /// Moves etcd's files aside, if that remains to be done after an exchange. It can be repeated after a crash at any
 /// point.
-pub fn finish(dir: &Path) -> Result<(), Refusal> {
+pub fn finish(dir: &Path) -> Result<(), DirectoryRefusal> {
     if !is_unfinished(dir) {
         return Ok(());
     }
     let _lock = lock_for_reading(dir, dir)?;
     let staging = dir.join(STAGING);
     // The exchange must be durable before etcd loses its log, and before this member acknowledges anything.
-    [dir, &staging].into_iter().try_for_each(flush_directory).map_err(Refusal::io("flush directory", dir))?;
+    [dir, &staging]
+        .into_iter()
+        .try_for_each(flush_directory)
+        .map_err(DirectoryRefusal::io("flush directory", dir))?;
     let log = dir.join(MEMBER).join(wal::segment::DIR);
     let name = numbered_names(ASIDE).find(|name| !dir.join(name).exists());
     let name = name.expect("a directory has finitely many names");
     let aside = dir.join(&name);
     if log.is_symlink() {
-        move_segments(&log, &log.join(name)).map_err(Refusal::io("move the log of etcd in", &log))?;
+        move_segments(&log, &log.join(name))
+            .map_err(DirectoryRefusal::io("move the log of etcd in", &log))?;
     }
     let obstacle = dir.join(MEMBER).join(OBSTACLE);
     if obstacle.is_file() {
-        fs::remove_file(&obstacle).map_err(Refusal::io("remove", &obstacle))?;
+        fs::remove_file(&obstacle).map_err(DirectoryRefusal::io("remove", &obstacle))?;
     }
     fs::rename(&staging, &aside)
         .and_then(|()| flush_directory(dir))
-        .map_err(Refusal::io("rename", &staging))?;
+        .map_err(DirectoryRefusal::io("rename", &staging))?;
     info!(
         path = %aside.display(),
         "converted the data of etcd; its files are kept, but lack all writes from now on"

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::Disk;
-use crate::event::Event;
+use crate::event::WorkerEvent;
 
 /// The file that `holdfastutl accept-loss` writes in the member directory. It has the id of a doubt in 8 bytes, little
 /// endian, so it means nothing for a later one.
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct LedgerWriter<D> {
     disk: D,
     queue: mpsc::UnboundedReceiver<Bytes>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<WorkerEvent>,
     /// The contents of the file.
     stored: Option<Bytes>,
 }
@@ -33,7 +33,7 @@ impl<D: Disk> LedgerWriter<D> {
     pub fn new(
         disk: D,
         stored: Option<Bytes>,
-        events: mpsc::UnboundedSender<Event>,
+        events: mpsc::UnboundedSender<WorkerEvent>,
     ) -> (Self, mpsc::UnboundedSender<Bytes>) {
         let (sender, queue) = mpsc::unbounded_channel();
         (LedgerWriter { disk, queue, events, stored }, sender)
@@ -51,7 +51,7 @@ impl<D: Disk> LedgerWriter<D> {
                 },
                 () = sleep(PAUSE), if has_doubt => read_consent(&self.disk).map(Input::LossAccepted),
             };
-            if input.is_some_and(|input| self.events.send(Event::Input(input)).is_err()) {
+            if input.is_some_and(|input| self.events.send(WorkerEvent::Input(input)).is_err()) {
                 return;
             }
         }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::Disk;
 use super::scrubber::{CHUNK_BYTES, CHUNK_PAUSE, ChunkReader, FIRST_PAUSE, PASS_PAUSE};
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::metrics::DiskMetrics;
 
 /// A request to the log writer, which owns the layout.
@@ -34,7 +34,7 @@ impl ScrubRequest {
 pub struct LogScrubber<D> {
     pub disk: D,
     pub requests: mpsc::UnboundedSender<ScrubRequest>,
-    pub events: mpsc::UnboundedSender<Event>,
+    pub events: mpsc::UnboundedSender<WorkerEvent>,
     /// Makes the checkpoint writer read its files back, since one of them will replace the log.
     pub has_found_damage: Arc<AtomicBool>,
     pub metrics: DiskMetrics,
@@ -77,7 +77,7 @@ impl<D: Disk> LogScrubber<D> {
                 tracing::error!(error, "the log is damaged and will be repaired from memory; check the disk");
                 self.metrics.damaged_logs.inc();
                 self.has_found_damage.store(true, Ordering::Release);
-                return self.events.send(Event::Input(Input::DamagedLog(through))).ok();
+                return self.events.send(WorkerEvent::Input(Input::DamagedLog(through))).ok();
             }
         }
         Some(())

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::Disk;
 use super::log_scrubber::ScrubRequest;
 use super::watermark_writer::Watermarks;
-use crate::event::{DiskFailure, Event};
+use crate::event::{DiskFailure, WorkerEvent};
 use crate::host::system::{is_disk_full, is_out_of_files};
 use crate::logs::event_log;
 use crate::metrics::DiskMetrics;
@@ -57,7 +57,7 @@ pub struct LogWriter<D> {
     pub disk: D,
     pub layout: Layout,
     pub work: mpsc::UnboundedReceiver<LogWork>,
-    pub events: mpsc::UnboundedSender<Event>,
+    pub events: mpsc::UnboundedSender<WorkerEvent>,
     /// Operations that create a spare segment, sent to the second worker.
     pub spares: mpsc::UnboundedSender<Vec<DiskOp>>,
     pub metrics: DiskMetrics,
@@ -87,7 +87,7 @@ impl<D: Disk> LogWriter<D> {
     pub(crate) async fn run(mut self, scrubber: mpsc::UnboundedReceiver<ScrubRequest>, removals: Removals) {
         if let Err(why) = self.write_all(scrubber, &removals).await {
             // If the loop has already ended, the report is not needed.
-            self.events.send(Event::DiskFailed(why)).ok();
+            self.events.send(WorkerEvent::DiskFailed(why)).ok();
         }
 
         // No file may vanish while the next run reads the directory.
@@ -121,7 +121,7 @@ impl<D: Disk> LogWriter<D> {
                 LogWork::Append { frames, through } => {
                     self.append(&frames, through, on_full_disk).await?;
                     on_full_disk = FullDiskAction::Wait;
-                    let sent = self.events.send(Event::Input(Input::Persisted { through }));
+                    let sent = self.events.send(WorkerEvent::Input(Input::Persisted { through }));
                     sent.map_err(|_| DiskFailure::WorkerEnded("the core loop"))?;
                     if Instant::now() >= self.spare_at
                         && let Some(ops) = self.layout.prepare()
@@ -182,7 +182,7 @@ impl<D: Disk> LogWriter<D> {
 pub(crate) struct SegmentRemover<D> {
     disk: D,
     requests: mpsc::UnboundedReceiver<Vec<DiskOp>>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<WorkerEvent>,
     running: oneshot::Sender<()>,
 }
 
@@ -197,7 +197,7 @@ impl<D: Disk> SegmentRemover<D> {
         while let Some(ops) = self.requests.recv().await {
             // After a failure, the next removal would leave a gap in the log.
             if let Err(why) = perform(&mut self.disk, ops, FullDiskAction::Wait, &self.events).await {
-                self.events.send(Event::DiskFailed(why)).ok();
+                self.events.send(WorkerEvent::DiskFailed(why)).ok();
                 break;
             }
         }
@@ -209,7 +209,7 @@ async fn perform(
     disk: &mut impl Disk,
     ops: Vec<DiskOp>,
     on_full_disk: FullDiskAction,
-    core_loop: &mpsc::UnboundedSender<Event>,
+    core_loop: &mpsc::UnboundedSender<WorkerEvent>,
 ) -> Result<(), DiskFailure> {
     for op in ops {
         perform_one(disk, &op, on_full_disk, core_loop).await?;
@@ -227,7 +227,7 @@ async fn perform_one(
     disk: &mut impl Disk,
     op: &DiskOp,
     on_full_disk: FullDiskAction,
-    core_loop: &mpsc::UnboundedSender<Event>,
+    core_loop: &mpsc::UnboundedSender<WorkerEvent>,
 ) -> Result<(), DiskFailure> {
     let may_wait = on_full_disk == FullDiskAction::Wait && !matches!(op, DiskOp::Sync { .. });
     loop {

@@ -26,7 +26,7 @@ use holdfast_core::lease::LeaseRecord;
 use holdfast_core::mvcc::RecordRef;
 use holdfast_core::state::State;
 use holdfast_core::wal::Identity;
-pub use report::{Cause, Damage, Report};
+pub use report::{FileFault, RescueDamage, RescueReport};
 use thiserror::Error;
 
 /// The TTL of a lease that a key still has, but whose record is lost.
@@ -34,9 +34,9 @@ const LOST_LEASE_TTL_S: i64 = 60;
 
 /// The data of a member.
 pub struct Rescued {
-    /// It may contain changes of keys after `Report::revision`, which do not count.
+    /// It may contain changes of keys after `RescueReport::revision`, which do not count.
     state: State,
-    pub report: Report,
+    pub report: RescueReport,
 }
 
 /// Why nothing was read.
@@ -62,7 +62,7 @@ pub enum RescueError {
         "{} contains no whole state; {}use another member or a backup",
         member.display(), damage.iter().map(|damage| format!("{damage}; ")).collect::<String>()
     )]
-    Nothing { member: PathBuf, damage: Vec<Damage> },
+    Nothing { member: PathBuf, damage: Vec<RescueDamage> },
 }
 
 impl StoppedMember {
@@ -88,7 +88,7 @@ impl StoppedMember {
 
 impl Rescued {
     /// Uses the first part of a damaged checkpoint. `report`: that of the rescue without it.
-    fn of_part(Part { mut state, revision }: Part, report: Report) -> Rescued {
+    fn of_part(Part { mut state, revision }: Part, report: RescueReport) -> Rescued {
         // Leases are as new as the checkpoint. A key whose lease was revoked in the lost part must still expire.
         let State { kv, leases, .. } = &mut state;
         let mut restore_lease = |record: RecordRef| {
@@ -100,7 +100,7 @@ impl Rescued {
             ControlFlow::Continue(())
         };
         kv.scan(&KeyRange::all(), revision, None, &mut u32::MAX.clone(), &mut restore_lease);
-        let report = Report {
+        let report = RescueReport {
             revision,
             index: state.applied,
             checkpoint_revision: Some(state.kv.revision()),
@@ -111,7 +111,7 @@ impl Rescued {
         Rescued { state, report }
     }
 
-    /// Returns the state, whose keys count only up to `Report::revision`.
+    /// Returns the state, whose keys count only up to `RescueReport::revision`.
     pub fn into_state(self) -> State {
         self.state
     }

@@ -19,12 +19,12 @@ use holdfast_core::mvcc::Record;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
-use holdfast_core::wal::{self, Identity, Layout, LayoutConfig, Resume};
+use holdfast_core::wal::{self, Identity, Layout, LayoutConfig, LogResume};
 use holdfast_net::backup::{Checksum, ContentError, Snapshot};
-use holdfast_net::bolt::Source;
+use holdfast_net::bolt::BoltSource;
 use thiserror::Error;
 
-use crate::disk::data_dir::{DataDir, Refusal, is_set_aside, names};
+use crate::disk::data_dir::{DataDir, DirectoryRefusal, is_set_aside, names};
 use crate::disk::durable::FlushMethod;
 use crate::disk::{Disk, RealDisk};
 
@@ -48,7 +48,7 @@ pub struct RestoreOptions {
 
 /// Why nothing was restored. Everything that had been created is removed again.
 #[derive(Debug, Error)]
-pub enum Failure {
+pub enum RestoreFailure {
     #[error("data-dir {0:?} not empty or could not be read")]
     NotEmpty(PathBuf),
     #[error("{what} {}: {}", path.display(), error_text(error))]
@@ -64,7 +64,7 @@ pub enum Failure {
     #[error("couldn't find local name {0:?} in the initial cluster configuration")]
     NoName(String),
     #[error(transparent)]
-    Directory(#[from] Refusal),
+    Directory(#[from] DirectoryRefusal),
     #[error("cannot write in {}: {error}", path.display())]
     Write { path: PathBuf, error: io::Error },
 }
@@ -76,32 +76,34 @@ fn list(bytes: &[u8]) -> String {
 
 impl RestoreOptions {
     /// Reads the snapshot and creates the directory.
-    pub async fn restore(&self) -> Result<(), Failure> {
+    pub async fn restore(&self) -> Result<(), RestoreFailure> {
         self.check_target()?;
-        let failed = |error| Failure::File { what: "open", path: self.snapshot.clone(), error };
+        let failed = |error| RestoreFailure::File { what: "open", path: self.snapshot.clone(), error };
         self.restore_file(File::open(&self.snapshot).map_err(failed)?).await
     }
 
     /// Like `restore`, for a snapshot that is open.
-    pub async fn restore_file(&self, mut snapshot: File) -> Result<(), Failure> {
+    pub async fn restore_file(&self, mut snapshot: File) -> Result<(), RestoreFailure> {
         let identity = self.check_target()?;
         if !self.skip_hash_check && !check_hash(&self.snapshot, &mut snapshot)? {
-            return Err(Failure::NoHash);
+            return Err(RestoreFailure::NoHash);
         }
         self.create(self.read(&snapshot)?, identity).await
     }
 
     /// Creates the directory from a snapshot in memory, which has no hash.
-    pub async fn restore_from(&self, snapshot: &[u8]) -> Result<(), Failure> {
+    pub async fn restore_from(&self, snapshot: &[u8]) -> Result<(), RestoreFailure> {
         let identity = self.check_target()?;
         self.create(self.read(snapshot)?, identity).await
     }
 
     /// Creates the directory from a state, and from the records of its history in their order.
-    pub async fn restore_records(&self, backup: Backup, records: Vec<Record>) -> Result<(), Failure> {
+    pub async fn restore_records(&self, backup: Backup, records: Vec<Record>) -> Result<(), RestoreFailure> {
         let identity = self.check_target()?;
-        let failed =
-            |error| Failure::Content { path: self.snapshot.clone(), error: ContentError::Restore(error) };
+        let failed = |error| RestoreFailure::Content {
+            path: self.snapshot.clone(),
+            error: ContentError::Restore(error),
+        };
         let mut restore =
             Restore::begin(self.with_raised_revision(backup)?, self.bootstrap.members()).map_err(failed)?;
         records.into_iter().try_for_each(|record| restore.record(record)).map_err(failed)?;
@@ -109,18 +111,18 @@ impl RestoreOptions {
     }
 
     /// Checks that the directory can be created, and returns the identity of its member.
-    pub fn check_target(&self) -> Result<Identity, Failure> {
+    pub fn check_target(&self) -> Result<Identity, RestoreFailure> {
         if !is_empty_or_missing(&self.data_dir) {
-            return Err(Failure::NotEmpty(self.data_dir.clone()));
+            return Err(RestoreFailure::NotEmpty(self.data_dir.clone()));
         }
         let bootstrap = &self.bootstrap;
-        let name = || Failure::NoName(bootstrap.name.clone());
+        let name = || RestoreFailure::NoName(bootstrap.name.clone());
         let member_id = bootstrap.member_id().ok_or_else(name)?;
         Ok(Identity { cluster_id: bootstrap.cluster_id(), member_id })
     }
 
     /// Writes the directory, and removes it again after a failure.
-    async fn create(&self, state: State, identity: Identity) -> Result<(), Failure> {
+    async fn create(&self, state: State, identity: Identity) -> Result<(), RestoreFailure> {
         // A member or a second restore may have begun to use the directory while the snapshot was read.
         self.check_target()?;
         let created =
@@ -128,8 +130,10 @@ impl RestoreOptions {
         let created_log = self.wal_dir.as_ref().filter(|wal_dir| !wal_dir.exists());
         let empty_log = self.wal_dir.as_ref().filter(|wal_dir| is_empty_or_missing(wal_dir));
         let result = self.write(&state, identity).await;
-        let is_foreign =
-            matches!(result, Err(Failure::NotEmpty(_) | Failure::Directory(Refusal::Locked { .. })));
+        let is_foreign = matches!(
+            result,
+            Err(RestoreFailure::NotEmpty(_) | RestoreFailure::Directory(DirectoryRefusal::Locked { .. }))
+        );
         if result.is_err() && !is_foreign {
             // The user needs to see the original error, so errors of the clean-up are ignored.
             for path in created_log.into_iter().chain([&created]) {
@@ -143,8 +147,8 @@ impl RestoreOptions {
     }
 
     /// Reads the state from the snapshot, with the members of the new cluster.
-    fn read<S: Source + ?Sized>(&self, file: &S) -> Result<State, Failure> {
-        let failed = |error| Failure::Content { path: self.snapshot.clone(), error };
+    fn read<S: BoltSource + ?Sized>(&self, file: &S) -> Result<State, RestoreFailure> {
+        let failed = |error| RestoreFailure::Content { path: self.snapshot.clone(), error };
         let snapshot = Snapshot::read(file).map_err(|error| failed(error.into()))?;
         let backup = self.with_raised_revision(snapshot.backup().clone())?;
         let restore = Restore::begin(backup, self.bootstrap.members());
@@ -157,7 +161,7 @@ impl RestoreOptions {
 
     /// Raises the revision. Clients may have seen revisions of the old cluster that are later than the snapshot, and
     /// must not confuse them with new ones. Everything before the new revision counts as compacted.
-    pub fn with_raised_revision(&self, backup: Backup) -> Result<Backup, Failure> {
+    pub fn with_raised_revision(&self, backup: Backup) -> Result<Backup, RestoreFailure> {
         if self.bump_revision == 0 {
             return Ok(backup);
         }
@@ -165,33 +169,33 @@ impl RestoreOptions {
         let revision = bump
             .and_then(|bump| backup.revision.checked_add(bump))
             .filter(|revision| *revision < i64::MAX / 2);
-        let revision = revision.ok_or(Failure::Bump(self.bump_revision))?;
+        let revision = revision.ok_or(RestoreFailure::Bump(self.bump_revision))?;
         Ok(Backup { revision, compact_revision: revision, ..backup })
     }
 
     /// Writes the checkpoint before the log, so that a directory with a log is complete.
-    async fn write(&self, state: &State, identity: Identity) -> Result<(), Failure> {
+    async fn write(&self, state: &State, identity: Identity) -> Result<(), RestoreFailure> {
         let directory = DataDir::open(&self.data_dir, self.wal_dir.as_deref())?;
         if directory.newest_segment.is_some() {
-            return Err(Failure::NotEmpty(self.data_dir.clone()));
+            return Err(RestoreFailure::NotEmpty(self.data_dir.clone()));
         }
-        let failed = |error| Failure::Write { path: directory.member.clone(), error };
+        let failed = |error| RestoreFailure::Write { path: directory.member.clone(), error };
         let flush_method = FlushMethod::probe(&directory.wal).map_err(failed)?;
         let mut disk = RealDisk::new(&directory.member, flush_method);
         write_checkpoint(&mut disk, state, identity, || {}).await.map_err(failed)?;
-        let mut layout = Layout::new(identity, LayoutConfig::default(), Resume::default());
+        let mut layout = Layout::new(identity, LayoutConfig::default(), LogResume::default());
         let log = layout.begin_after(state.applied, state.applied_term, rand::random());
         perform(&mut disk, log).await.map_err(failed)
     }
 }
 
 /// Compares a snapshot with its SHA-256. Returns false if it has none.
-pub fn check_hash(path: &Path, snapshot: &mut File) -> Result<bool, Failure> {
+pub fn check_hash(path: &Path, snapshot: &mut File) -> Result<bool, RestoreFailure> {
     let checksum = Checksum::read(snapshot);
-    match checksum.map_err(|error| Failure::File { what: "read", path: path.to_path_buf(), error })? {
+    match checksum.map_err(|error| RestoreFailure::File { what: "read", path: path.to_path_buf(), error })? {
         Checksum::Missing => Ok(false),
         Checksum::Correct => Ok(true),
-        Checksum::Wrong { expected, got } => Err(Failure::Hash { expected, got }),
+        Checksum::Wrong { expected, got } => Err(RestoreFailure::Hash { expected, got }),
     }
 }
 
@@ -219,10 +223,10 @@ pub(super) async fn perform(disk: &mut RealDisk, ops: Vec<DiskOp>) -> io::Result
 }
 
 /// Removes the files that this program has created in a `--wal-dir`.
-pub(super) fn remove_own_segments(wal_dir: &Path) -> Result<(), Refusal> {
-    let names = names(wal_dir).map_err(Refusal::io("read directory", wal_dir))?;
+pub(super) fn remove_own_segments(wal_dir: &Path) -> Result<(), DirectoryRefusal> {
+    let names = names(wal_dir).map_err(DirectoryRefusal::io("read directory", wal_dir))?;
     for name in names.iter().filter(|name| is_own_file(&format!("{}/{name}", wal::segment::DIR))) {
-        fs::remove_file(wal_dir.join(name)).map_err(Refusal::io("remove a file in", wal_dir))?;
+        fs::remove_file(wal_dir.join(name)).map_err(DirectoryRefusal::io("remove a file in", wal_dir))?;
     }
     Ok(())
 }
@@ -255,7 +259,7 @@ mod tests {
         };
         options.create(state(), identity).await.expect("the first restore succeeds");
         let second = options.create(state(), identity).await;
-        assert!(matches!(second, Err(Failure::NotEmpty(_))), "{second:?}");
+        assert!(matches!(second, Err(RestoreFailure::NotEmpty(_))), "{second:?}");
         let other = RestoreOptions { data_dir: scratch.path().join("other"), ..options.clone() };
         other.create(state(), identity).await.expect_err("the log belongs to the first directory");
         let directory = DataDir::inspect(&options.data_dir, None).expect("it is intact");

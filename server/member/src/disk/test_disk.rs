@@ -14,11 +14,11 @@ use super::Disk;
 
 /// Files in memory. Operations whose name begins with the text in `failing` return its error.
 #[derive(Clone, Default)]
-pub struct TestDisk(Arc<Mutex<Contents>>);
+pub struct TestDisk(Arc<Mutex<DiskContents>>);
 
 #[derive(Default)]
 /// The files, and the operations that fail.
-pub struct Contents {
+pub struct DiskContents {
     pub files: BTreeMap<String, Vec<u8>>,
     failing: Option<(&'static str, Errno)>,
 }
@@ -29,7 +29,7 @@ impl TestDisk {
         self.contents().failing = failing;
     }
 
-    pub fn contents(&self) -> MutexGuard<'_, Contents> {
+    pub fn contents(&self) -> MutexGuard<'_, DiskContents> {
         self.0.lock().expect("no test panics while it uses the disk")
     }
 

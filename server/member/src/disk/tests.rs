@@ -26,7 +26,7 @@ use super::log_writer::{LogWork, LogWriter, create_spares};
 use super::scrubber::{FIRST_PAUSE, PASS_PAUSE};
 use super::test_disk::TestDisk;
 use super::watermark_writer::{DELAY, Watermarks};
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::metrics::{self, Metrics};
 
 const LAYOUT: LayoutConfig =
@@ -49,7 +49,7 @@ fn metrics() -> Metrics {
 struct Log {
     disk: TestDisk,
     work: mpsc::UnboundedSender<LogWork>,
-    events: mpsc::UnboundedReceiver<Event>,
+    events: mpsc::UnboundedReceiver<WorkerEvent>,
     frames: FrameWriter,
     index: u64,
     metrics: Metrics,
@@ -106,13 +106,13 @@ impl Log {
         through
     }
 
-    async fn event(&mut self) -> Option<Event> {
+    async fn event(&mut self) -> Option<WorkerEvent> {
         self.events.recv().await
     }
 
     async fn persisted(&mut self) -> Lsn {
         match self.event().await {
-            Some(Event::Input(Input::Persisted { through })) => through,
+            Some(WorkerEvent::Input(Input::Persisted { through })) => through,
             other => panic!("{other:?}"),
         }
     }
@@ -153,7 +153,7 @@ async fn writer_stops_after_a_failed_write() {
         log.disk.fail(Some((failing, Errno::IO)));
         log.append();
         log.append();
-        let Some(Event::DiskFailed(why)) = log.event().await else {
+        let Some(WorkerEvent::DiskFailed(why)) = log.event().await else {
             panic!("expected an error after {failing}")
         };
         assert!(why.to_string().starts_with("cannot write the log: "), "{why}");
@@ -261,7 +261,7 @@ async fn writer_stops_if_the_disk_is_full_at_the_start() {
     let mut log = Log::start();
     log.disk.fail(Some(("Create", Errno::NOSPC)));
     log.append();
-    let Some(Event::DiskFailed(why)) = log.event().await else { panic!("expected an error") };
+    let Some(WorkerEvent::DiskFailed(why)) = log.event().await else { panic!("expected an error") };
     assert!(
         why.to_string().starts_with("cannot write the log: create wal/0000000000000001.tmp of "),
         "{why}"
@@ -372,7 +372,7 @@ async fn failed_checkpoint_leaves_no_file() {
         for (number, step) in steps_before_failure.into_iter().enumerate() {
             disk.fail((number == last).then_some((failing, Errno::NOSPC)));
             steps.send(step).expect("the writer is running");
-            let Some(Event::Input(Input::Checkpointed { ok })) = events.recv().await else {
+            let Some(WorkerEvent::Input(Input::Checkpointed { ok })) = events.recv().await else {
                 panic!("every step reports its result")
             };
             assert_eq!(ok, number != last, "{failing}");
@@ -382,7 +382,7 @@ async fn failed_checkpoint_leaves_no_file() {
     disk.fail(None);
     for step in [begin(), end()] {
         steps.send(step).expect("the writer is running");
-        assert!(matches!(events.recv().await, Some(Event::Input(Input::Checkpointed { ok: true }))));
+        assert!(matches!(events.recv().await, Some(WorkerEvent::Input(Input::Checkpointed { ok: true }))));
     }
     assert_eq!(disk.names(), ["ckpt/0000000000000009.ckpt"]);
 }
@@ -391,8 +391,10 @@ async fn failed_checkpoint_leaves_no_file() {
 fn long_checkpoint(index: LogIndex) -> Vec<u8> {
     let identity = Identity { cluster_id: ClusterId(1), member_id: MemberId(2) };
     let mut bytes = BytesMut::new();
-    let mut writer =
-        checkpoint::Writer::begin(&checkpoint::Header { identity, index, term: Term(1) }, &mut bytes);
+    let mut writer = checkpoint::CheckpointEncoder::begin(
+        &checkpoint::CheckpointHeader { identity, index, term: Term(1) },
+        &mut bytes,
+    );
     (0..30).for_each(|_| writer.record(1, &vec![7; 100_000], &mut bytes));
     writer.finish(&mut bytes);
     bytes.to_vec()
@@ -424,12 +426,12 @@ async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
     let bytes = long_checkpoint(LogIndex(3)).into();
     for step in [CheckpointStep::Begin { index, bytes }, CheckpointStep::End { bytes: Bytes::new() }] {
         steps.send(step).expect("the writer is running");
-        assert!(matches!(events.recv().await, Some(Event::Input(Input::Checkpointed { ok: true }))));
+        assert!(matches!(events.recv().await, Some(WorkerEvent::Input(Input::Checkpointed { ok: true }))));
     }
     timeout(2 * PASS_PAUSE, events.recv()).await.expect_err("all checkpoints are intact");
 
     disk.contents().files.get_mut(&checkpoint_file(LogIndex(2))).expect("it is kept")[2_500_000] ^= 1;
     let event = timeout(PASS_PAUSE, events.recv()).await.expect("the next pass finds the damage");
-    assert!(matches!(event, Some(Event::Input(Input::DamagedCheckpoint(LogIndex(2))))), "{event:?}");
+    assert!(matches!(event, Some(WorkerEvent::Input(Input::DamagedCheckpoint(LogIndex(2))))), "{event:?}");
     assert_eq!(damaged_count.get(), 1);
 }

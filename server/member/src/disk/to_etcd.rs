@@ -19,7 +19,7 @@ use thiserror::Error;
 
 pub(super) use self::exchange::ASIDE;
 use self::exchange::{Exchange, Stage};
-use super::data_dir::{DataDir, MEMBER, Refusal, lock};
+use super::data_dir::{DataDir, DirectoryRefusal, MEMBER, lock};
 use super::durable::FlushMethod;
 use super::read_ahead::ReadAhead;
 use super::{Disk as _, RealDisk};
@@ -50,7 +50,7 @@ pub struct Converted {
 #[non_exhaustive]
 pub enum ToEtcdError {
     #[error(transparent)]
-    Directory(#[from] Refusal),
+    Directory(#[from] DirectoryRefusal),
     #[error("{} contains no data of a member; name the directory that contains `member`", .0.display())]
     NoData(PathBuf),
     #[error("{0}; nothing is changed; if a majority can be converted, this host can join it as a new member")]
@@ -105,7 +105,7 @@ impl ToEtcd {
         }
 
         match DataDir::inspect(dir, self.wal_dir.as_deref()) {
-            Err(Refusal::RealEtcd { .. }) if !super::from_etcd::is_unfinished(dir) => Ok(None),
+            Err(DirectoryRefusal::RealEtcd { .. }) if !super::from_etcd::is_unfinished(dir) => Ok(None),
             directory => self.convert(&directory?, &exchange).map(Some),
         }
     }
@@ -150,7 +150,7 @@ impl ToEtcd {
 
         let member = &directory.member;
         let disk = RealDisk::new(member, FlushMethod::Sync).with_log(&directory.wal);
-        let listing = disk.list().map_err(Refusal::io("read directory", member))?;
+        let listing = disk.list().map_err(DirectoryRefusal::io("read directory", member))?;
         let mut source = ReadAhead { disk: &disk, on_progress: || {} };
         let recovered = Recovered::read_and_apply(&listing, STATE_VERSION, &Limits::default(), &mut source);
         let found = recovered.map_err(unusable)?.found.ok_or_else(no_data)?;
@@ -244,7 +244,7 @@ pub(crate) fn check_start(dir: &Path) -> Result<(), ToEtcdError> {
 
 /// The `--wal-dir` of a member, if it has one.
 fn separate_log(directory: &DataDir) -> Result<Option<PathBuf>, ToEtcdError> {
-    let resolve = |path: &Path| fs::canonicalize(path).map_err(Refusal::io("resolve", path));
+    let resolve = |path: &Path| fs::canonicalize(path).map_err(DirectoryRefusal::io("resolve", path));
     let log = resolve(&directory.wal)?;
 
     let contains_wal_dir = directory.has_wal_dir() && log.starts_with(resolve(&directory.member)?);
@@ -254,9 +254,9 @@ fn separate_log(directory: &DataDir) -> Result<Option<PathBuf>, ToEtcdError> {
     Ok(directory.has_wal_dir().then_some(log))
 }
 
-fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, Refusal> {
+fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, DirectoryRefusal> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(Refusal::io("read", path)),
+        read => read.map(Some).map_err(DirectoryRefusal::io("read", path)),
     }
 }

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use holdfast_api::text_file;
 
 use super::Error;
-use crate::config::{self, Discovery, LogSettings, ReadContext, ServerConfig, StartAction, Url};
+use crate::config::{self, Discovery, FlagContext, LogSettings, ServerConfig, StartAction, Url};
 use crate::http::ports::Port;
 
 /// Errors: those of the `holdfast` program, and each flag that would affect the whole process.
 pub fn parse(flags: &[String]) -> Result<ServerConfig, Error> {
     let read_file = |path: &str| text_file::read(path.as_ref());
     let context =
-        ReadContext { environment: &[], read_file: &read_file, default_host: &config::default_host };
+        FlagContext { environment: &[], read_file: &read_file, default_host: &config::default_host };
     let mut config = match config::parse(flags, &context) {
         Ok(StartAction::Run(config)) => *config,
         Ok(StartAction::Print(_)) => return Err(refuse("--help and --version start no member")),

@@ -13,10 +13,10 @@ use super::Error;
 use super::children::Children;
 use crate::config::ServerConfig;
 use crate::disk::data_dir::DataDir;
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::supervisor::Ending;
 use crate::host::{Progress, worker};
-use crate::member::run::Member;
+use crate::member::run::StartedMember;
 use crate::serve::{ServeError, Setup, Supervisor, serve};
 
 #[derive(Clone, Debug, Default)]
@@ -108,7 +108,7 @@ fn run(
 struct Program {
     phase: Arc<SharedPhase>,
     stop: watch::Receiver<bool>,
-    events: Option<mpsc::UnboundedSender<Event>>,
+    events: Option<mpsc::UnboundedSender<WorkerEvent>>,
 }
 
 impl Program {
@@ -116,7 +116,7 @@ impl Program {
     fn stop_core_loop(&mut self) {
         if let Some(events) = self.events.take() {
             // An error means that it has ended already.
-            events.send(Event::Stop).ok();
+            events.send(WorkerEvent::Stop).ok();
         }
     }
 }
@@ -130,11 +130,11 @@ impl Supervisor for Program {
         Ending::Terminate
     }
 
-    fn on_started(&mut self, member: &Member) {
+    fn on_started(&mut self, member: &StartedMember) {
         self.events = Some(member.events.clone());
     }
 
-    fn on_ready(&mut self, _: &ServerConfig, _: &Member) {
+    fn on_ready(&mut self, _: &ServerConfig, _: &StartedMember) {
         self.phase.set(Phase::Serving);
     }
 }

@@ -21,7 +21,7 @@ use super::system;
 const IGNORED: &[i32] = &[SIGALRM, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ];
 
 /// Receives SIGTERM and SIGINT.
-pub struct Signals {
+pub struct StopSignals {
     received: mpsc::UnboundedReceiver<Ending>,
     exits_immediately: Arc<AtomicBool>,
 }
@@ -35,10 +35,10 @@ pub enum Ending {
     Removed,
 }
 
-impl Signals {
+impl StopSignals {
     /// Starts a thread that catches the signals.
     /// Errors: the system cannot register the signals or start the thread.
-    pub fn catch() -> std::io::Result<Signals> {
+    pub fn catch() -> std::io::Result<StopSignals> {
         let caught = [IGNORED, system::IGNORED_SIGNALS, &[SIGTERM, SIGINT]].concat();
         let mut signals = signal_hook::iterator::Signals::new(caught)?;
         let (sender, received) = mpsc::unbounded_channel();
@@ -59,7 +59,7 @@ impl Signals {
             }
         };
         std::thread::Builder::new().name("signals".into()).spawn(receive_signals)?;
-        Ok(Signals { received, exits_immediately })
+        Ok(StopSignals { received, exits_immediately })
     }
 
     /// Sets whether a signal ends the process immediately instead of being returned by `next`. Needed while the data

@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::http::{HttpResponse, Versions};
+use crate::http::{HttpResponse, ReportedVersions};
 
 /// The data that the responses contain.
 #[derive(Clone, Debug)]
 pub struct PeerEndpoints {
     pub roster: watch::Receiver<Roster>,
     pub cluster_id: ClusterId,
-    pub versions: Versions,
+    pub versions: ReportedVersions,
     /// Number of requests from the raft transport of etcd.
     pub refused_etcd_requests: Arc<AtomicU64>,
 }
@@ -122,7 +122,7 @@ mod tests {
             ..Member::default()
         };
         let roster = Roster { members: vec![started, added], ..Roster::default() };
-        let versions = Versions { server: "3.7.4", cluster: "3.7.0", storage: "3.7.0" };
+        let versions = ReportedVersions { server: "3.7.4", cluster: "3.7.0", storage: "3.7.0" };
         PeerEndpoints {
             roster: watch::channel(roster).1,
             cluster_id: ClusterId(0xcdf8_1819_4e3a_8c32),

@@ -20,7 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_api::go::system::error_text;
 use holdfast_api::tls::Acceptor;
-use holdfast_net::listen::{Bound, Incoming, Options, PlainHttp, Response, Security, serve, whole_body};
+use holdfast_net::listen::{
+    Bound, Incoming, PlainHttp, PortSecurity, Response, SocketOptions, serve, whole_body,
+};
 use http::{HeaderName, HeaderValue, header};
 use http_body::Body;
 use rustix::net::{self, AddressFamily, sockopt};
@@ -162,23 +164,23 @@ impl Port {
     }
 
     /// Returns the bound socket, and whether it uses TLS.
-    pub fn into_bound(self, acceptor: Option<&Arc<Acceptor>>) -> (Bound, Security) {
+    pub fn into_bound(self, acceptor: Option<&Arc<Acceptor>>) -> (Bound, PortSecurity) {
         let security = self.security(acceptor);
         (self.bound, security)
     }
 
     /// `acceptor`: accepts TLS connections on ports of this kind.
-    fn security(&self, acceptor: Option<&Arc<Acceptor>>) -> Security {
+    fn security(&self, acceptor: Option<&Arc<Acceptor>>) -> PortSecurity {
         if !self.is_secure {
-            return Security::Plain;
+            return PortSecurity::Plain;
         }
         let acceptor = acceptor.expect("the configuration requires a certificate for ports with TLS");
-        let security = if self.is_plain { Security::Both } else { Security::Tls };
+        let security = if self.is_plain { PortSecurity::Both } else { PortSecurity::Tls };
         security(Arc::clone(acceptor))
     }
 
     /// Returns another handle to the same socket.
-    fn try_clone(&self, acceptor: Option<&Arc<Acceptor>>) -> io::Result<(Bound, Security)> {
+    fn try_clone(&self, acceptor: Option<&Arc<Acceptor>>) -> io::Result<(Bound, PortSecurity)> {
         Ok((self.bound.try_clone()?, self.security(acceptor)))
     }
 }
@@ -226,7 +228,7 @@ fn bind_socket(address: &SocketAddr, is_shared: bool) -> io::Result<OwnedFd> {
 /// Settings of all ports of one kind.
 #[derive(Clone, Debug)]
 pub struct PortOptions {
-    pub options: Options,
+    pub options: SocketOptions,
     /// `None` if none of the ports uses TLS.
     pub acceptor: Option<Arc<Acceptor>>,
     pub threads: usize,
@@ -252,7 +254,7 @@ where
     let PortOptions { options, acceptor, threads } = port_options;
     let acceptor = acceptor.as_ref();
     for number in 0..*threads {
-        let listeners: Vec<(Bound, Security)> =
+        let listeners: Vec<(Bound, PortSecurity)> =
             ports.iter().map(|port| port.try_clone(acceptor)).collect::<io::Result<_>>()?;
         let router = router();
         let closed = closed.clone();

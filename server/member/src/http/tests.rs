@@ -50,7 +50,7 @@ fn endpoints(node: Node) -> Endpoints {
         cluster_version: "3.7",
         features: &[],
     };
-    let versions = Versions { server: "3.7.4", cluster: "3.7.0", storage: "3.7.0" };
+    let versions = ReportedVersions { server: "3.7.4", cluster: "3.7.0", storage: "3.7.0" };
     Endpoints::new(core_handle, Metrics::new(identity), versions, Duration::from_secs(7))
 }
 

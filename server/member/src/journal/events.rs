@@ -17,7 +17,7 @@ const KINDS: [(EventKind, &str, usize); 3] = [
 ];
 
 /// The events of all kinds.
-pub struct Events {
+pub struct JournalEvents {
     /// Generates the numbers in keys.
     db: Db,
     kinds: Vec<Kind>,
@@ -32,14 +32,14 @@ struct Kind {
     count_max: usize,
 }
 
-impl Events {
-    pub fn open(db: &Db) -> sled::Result<Events> {
+impl JournalEvents {
+    pub fn open(db: &Db) -> sled::Result<JournalEvents> {
         let mut kinds = Vec::new();
         for (kind, name, count_max) in KINDS {
             let tree = db.open_tree(name)?;
             kinds.push(Kind { kind, count: tree.len(), tree, count_max });
         }
-        Ok(Events { db: db.clone(), kinds, gaps: db.open_tree("gaps")? })
+        Ok(JournalEvents { db: db.clone(), kinds, gaps: db.open_tree("gaps")? })
     }
 
     /// Adds an event. If its kind is at its limit, drops the oldest event of that kind.
@@ -92,19 +92,19 @@ impl Events {
 mod tests {
     use super::*;
 
-    fn open() -> Events {
+    fn open() -> JournalEvents {
         let db = sled::Config::new().temporary(true).open().expect("the database is created");
-        Events::open(&db).expect("the database is not damaged")
+        JournalEvents::open(&db).expect("the database is not damaged")
     }
 
     /// `took_ms` identifies the event.
-    fn add(events: &mut Events, kind: EventKind, unix_ms: i64, took_ms: i64) {
+    fn add(events: &mut JournalEvents, kind: EventKind, unix_ms: i64, took_ms: i64) {
         events
             .add(kind, &Event { unix_ms, took_ms, ..Event::default() })
             .expect("the database is not damaged");
     }
 
-    fn since(events: &Events, unix_ms: i64) -> (Vec<i64>, Vec<(EventKind, i64)>) {
+    fn since(events: &JournalEvents, unix_ms: i64) -> (Vec<i64>, Vec<(EventKind, i64)>) {
         let (events, gaps) = events.since(unix_ms).expect("the database is not damaged");
         let gaps = gaps.iter().map(|gap| (gap.kind(), gap.until_unix_ms));
         (events.iter().map(|event| event.took_ms).collect(), gaps.collect())

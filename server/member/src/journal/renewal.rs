@@ -85,7 +85,7 @@ fn remove(directory: &Path) -> io::Result<()> {
 mod tests {
     use holdfast_api::proto::holdfast::v1::TimelineRequest;
 
-    use super::super::timeline::Timeline;
+    use super::super::timeline::StoredTimeline;
     use super::*;
 
     #[test]
@@ -105,12 +105,12 @@ mod tests {
         let request = TimelineRequest { leases: vec![7], ..TimelineRequest::default() };
         let expected = rows.map(|(_, row)| row).concat();
         for _ in 0..2 {
-            assert_eq!(Timeline::open(&db, &journal)?.read(&request)?, expected);
+            assert_eq!(StoredTimeline::open(&db, &journal)?.read(&request)?, expected);
         }
 
         renew(db, &journal)?;
         let db = open_database(&journal)?;
-        assert_eq!(Timeline::open(&db, &journal)?.read(&request)?, expected);
+        assert_eq!(StoredTimeline::open(&db, &journal)?.read(&request)?, expected);
         assert_eq!((has_imported_tree(&db), fs::read_dir(member.path())?.count()), (false, 1));
         Ok(())
     }

@@ -8,7 +8,7 @@ use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_core::past::Moments;
 
 use super::moment_file::MomentFile;
-use super::timeline::Timeline;
+use super::timeline::StoredTimeline;
 
 /// The path of the journal, if it can be read and contains a revision. Early releases have left no other record that a
 /// member has served clients.
@@ -20,7 +20,7 @@ pub fn find_revisions(member: &Path) -> Option<PathBuf> {
 
 /// The lines of the timeline in a member directory.
 pub fn read_timeline(member: &Path, request: &TimelineRequest) -> sled::Result<String> {
-    read_copy(member, |db, directory| Timeline::open(db, directory)?.read(request))
+    read_copy(member, |db, directory| StoredTimeline::open(db, directory)?.read(request))
 }
 
 fn read_copy<T>(

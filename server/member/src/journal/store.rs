@@ -13,9 +13,9 @@ use holdfast_core::boundary::PastRevision;
 use holdfast_core::past::{Clocks, Moments, Noted, Past, Unknown};
 use holdfast_net::journal::{Moment, UnknownMoment};
 
-use super::events::Events;
+use super::events::JournalEvents;
 use super::moment_file::MomentFile;
-use super::timeline::Timeline;
+use super::timeline::StoredTimeline;
 use crate::host::system::is_disk_full;
 
 const MINUTE_MS: i64 = 60_000;
@@ -39,11 +39,11 @@ const CLOCK_DIFFERENCE_MS_MAX: u64 = 60_000;
 const CACHE_BYTES: u64 = 256 << 10;
 
 /// The open database.
-pub struct Store {
+pub struct JournalStore {
     path: PathBuf,
     past: Past<MomentFile>,
-    pub events: Events,
-    pub timeline: Timeline,
+    pub events: JournalEvents,
+    pub timeline: StoredTimeline,
     pub(super) db: sled::Db,
     /// The uptime from which old moments are removed again.
     cleaning_due_ns: u64,
@@ -51,15 +51,15 @@ pub struct Store {
     has_recorded: bool,
 }
 
-impl Store {
+impl JournalStore {
     /// Opens the database at `path`, or creates it. Errors: the disk is full, or the database is damaged. sled panics
     /// on some kinds of damage.
-    pub fn open(path: &Path, now: Clocks) -> sled::Result<Store> {
+    pub fn open(path: &Path, now: Clocks) -> sled::Result<JournalStore> {
         let db = open_database(path)?;
-        let events = Events::open(&db)?;
+        let events = JournalEvents::open(&db)?;
         let past = Past::open(MomentFile::open_or_import(&db, path)?, now)?;
-        let timeline = Timeline::open(&db, path)?;
-        Ok(Store {
+        let timeline = StoredTimeline::open(&db, path)?;
+        Ok(JournalStore {
             path: path.to_owned(),
             past,
             events,
@@ -208,18 +208,18 @@ mod tests {
         Clocks { unix_ms, boot: 1, uptime_ns: (unix_ms - START + DAY_MS).unsigned_abs() * MS_NS }
     }
 
-    fn open_new() -> (tempfile::TempDir, Store) {
+    fn open_new() -> (tempfile::TempDir, JournalStore) {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
-        let store =
-            Store::open(&directory.path().join("journal"), clocks(START)).expect("the database is created");
+        let store = JournalStore::open(&directory.path().join("journal"), clocks(START))
+            .expect("the database is created");
         (directory, store)
     }
 
-    fn record(store: &mut Store, unix_ms: i64, revision: i64, begins: bool) {
+    fn record(store: &mut JournalStore, unix_ms: i64, revision: i64, begins: bool) {
         store.record_revision(clocks(unix_ms), revision, begins).expect("the database is not damaged");
     }
 
-    fn at(store: &Store, unix_ms: i64) -> Result<i64, String> {
+    fn at(store: &JournalStore, unix_ms: i64) -> Result<i64, String> {
         store
             .moment_at(unix_ms, 0, clocks(START + 365 * DAY_MS))
             .expect("the database is not damaged")
@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn old_moments_are_removed_and_none_is_in_the_database() {
         let (_directory, mut store) = open_new();
-        let count = |store: &Store| store.past.moments.read_all().expect("the file exists").count();
+        let count = |store: &JournalStore| store.past.moments.read_all().expect("the file exists").count();
         let length_ms = 2 * HOUR_MS;
         for tick in 0..=length_ms / 100 {
             record(&mut store, START + tick * 100, tick, tick == 5);

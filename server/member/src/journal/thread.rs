@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::clocks::MachineClocks;
-use super::store::Store;
+use super::store::JournalStore;
 use super::{DIR, JournalEntry, JournalWriter, renewal};
 use crate::event;
 use crate::host::system::is_disk_full;
@@ -77,7 +77,7 @@ async fn run(path: PathBuf, mut queues: Queues) {
     let open = || {
         check_free_space(path.parent().expect("it is in the member directory"))?;
         renewal::finish(&path)?;
-        Store::open(&path, clocks.read())
+        JournalStore::open(&path, clocks.read())
     };
     while !queues.entry_queue.is_closed() {
         let is_outgrown = || renewal::file_bytes(&path) > bytes_max;
@@ -149,7 +149,7 @@ async fn pause(Queues { entry_queue, requests, .. }: &mut Queues) {
 
 /// Runs until the core loop ends or the database fails, and then closes it. Returns it if it has to be renewed.
 async fn serve(
-    mut store: Store,
+    mut store: JournalStore,
     clocks: MachineClocks,
     queues: &mut Queues,
     is_outgrown: impl Fn() -> bool,
@@ -208,7 +208,7 @@ enum Work {
     Request(JournalRequest),
 }
 
-fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
+fn do_work(store: &mut JournalStore, now: Clocks, work: Work) -> sled::Result<()> {
     match work {
         // The uptime is read here, so a moment that waited in the queue seems to be slightly younger than it is. As a
         // result, history may be kept a little longer.
@@ -222,7 +222,7 @@ fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
         Work::Entry(JournalEntry::Recall { ages_ns, events }) => {
             let moments = store.recall(&ages_ns, now)?;
             // If the core loop has ended, the result is not needed.
-            events.send(event::Event::Input(Input::Recalled { moments })).ok();
+            events.send(event::WorkerEvent::Input(Input::Recalled { moments })).ok();
         }
         Work::Entry(JournalEntry::Timeline { entries, stored }) => {
             store.timeline.add(&entries)?;
@@ -300,7 +300,7 @@ mod tests {
         writer.recall(vec![0], event_sender);
         let event = events.recv().await.expect("the journal responds");
         assert!(
-            matches!(event, event::Event::Input(Input::Recalled { moments: past }) if past[0].revision == revision)
+            matches!(event, event::WorkerEvent::Input(Input::Recalled { moments: past }) if past[0].revision == revision)
         );
         drop(writer);
         // The database is closed when queries have no response any more.

@@ -2,7 +2,7 @@
 //! clients cannot displace those about elections.
 //!
 //! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
-//! `timeline states` has, by the name of a state (`Event::state`), the last dropped row's key with the entry that set
+//! `timeline states` has, by the name of a state (`TimelineEvent::state`), the last dropped row's key with the entry that set
 //! it.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::path::Path;
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_incident::event::{lock_suffix, shortened};
-use holdfast_incident::{Entry, Event};
+use holdfast_incident::{TimelineEntry, TimelineEvent};
 use sled::{Db, IVec, Tree};
 
 use super::lease_files::LeaseFiles;
@@ -28,7 +28,7 @@ const SELECTED_MAX: usize = 10_000;
 /// What a row costs besides its entries.
 const ROW_BYTES: usize = 32;
 
-pub struct Timeline {
+pub struct StoredTimeline {
     db: Db,
     events: Rows,
     leases: LeaseFiles,
@@ -67,7 +67,7 @@ impl Rows {
     }
 }
 
-fn row_of(entries: &[&Entry]) -> String {
+fn row_of(entries: &[&TimelineEntry]) -> String {
     entries.iter().map(|entry| entry.to_line() + "\n").collect()
 }
 
@@ -85,14 +85,14 @@ fn time_of(line: &str) -> Option<i64> {
     line.strip_prefix("{\"at_ms\":")?.split(',').next()?.parse().ok()
 }
 
-impl Timeline {
+impl StoredTimeline {
     /// `directory`: that of the database.
-    pub fn open(db: &Db, directory: &Path) -> sled::Result<Timeline> {
+    pub fn open(db: &Db, directory: &Path) -> sled::Result<StoredTimeline> {
         let events = Rows::open(db, "timeline", EVENT_BYTES_MAX)?;
         let leases = LeaseFiles::open(directory)?;
         let newest_file = leases.read().next_back().transpose()?;
         let last_number = newest_file.and_then(|rows| Some(rows.lines().next_back()?.0)).unwrap_or(0);
-        let mut timeline = Timeline {
+        let mut timeline = StoredTimeline {
             db: db.clone(),
             events,
             leases,
@@ -119,15 +119,17 @@ impl Timeline {
     }
 
     /// Adds entries. Those that are not about leases are flushed at once, because the process may be about to end.
-    pub fn add(&mut self, entries: &[Entry]) -> sled::Result<()> {
-        let (leases, events): (Vec<&Entry>, Vec<&Entry>) =
+    pub fn add(&mut self, entries: &[TimelineEntry]) -> sled::Result<()> {
+        let (leases, events): (Vec<&TimelineEntry>, Vec<&TimelineEntry>) =
             entries.iter().partition(|it| it.event.lease().is_some());
         if !events.is_empty() {
             let number = self.next_number();
             for (key, row) in self.events.add(number, row_of(&events))? {
-                let dropped: Vec<Entry> = text(&row).lines().filter_map(Entry::from_line).collect();
-                let gap =
-                    dropped.last().map(|last| Entry::new(last.at_ms, Event::Dropped { of_leases: false }));
+                let dropped: Vec<TimelineEntry> =
+                    text(&row).lines().filter_map(TimelineEntry::from_line).collect();
+                let gap = dropped
+                    .last()
+                    .map(|last| TimelineEntry::new(last.at_ms, TimelineEvent::Dropped { of_leases: false }));
                 self.keep_states(&key, dropped.into_iter().chain(gap))?;
             }
             self.db.flush()?;
@@ -144,12 +146,17 @@ impl Timeline {
         let Some((number, line)) = dropped.as_ref().and_then(|rows| rows.lines().next_back()) else {
             return Ok(());
         };
-        let gap = time_of(line).map(|at_ms| Entry::new(at_ms, Event::Dropped { of_leases: true }));
+        let gap =
+            time_of(line).map(|at_ms| TimelineEntry::new(at_ms, TimelineEvent::Dropped { of_leases: true }));
         self.keep_states(&number.to_be_bytes(), gap)
     }
 
     /// Keeps those entries of a dropped row that set a state.
-    fn keep_states(&self, row_key: &[u8], entries: impl IntoIterator<Item = Entry>) -> sled::Result<()> {
+    fn keep_states(
+        &self,
+        row_key: &[u8],
+        entries: impl IntoIterator<Item = TimelineEntry>,
+    ) -> sled::Result<()> {
         for (entry, position) in entries.into_iter().zip(0_u32..) {
             if let Some(state) = entry.event.state() {
                 self.states
@@ -221,24 +228,24 @@ mod tests {
 
     use super::*;
 
-    fn open() -> (tempfile::TempDir, Timeline) {
+    fn open() -> (tempfile::TempDir, StoredTimeline) {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let db = sled::Config::new().temporary(true).open().expect("the database is created");
-        let timeline = Timeline::open(&db, directory.path()).expect("the database is not damaged");
+        let timeline = StoredTimeline::open(&db, directory.path()).expect("the database is not damaged");
         (directory, timeline)
     }
 
-    fn expiry(lease: i64, key: &str) -> Entry {
+    fn expiry(lease: i64, key: &str) -> TimelineEntry {
         let mut end = LeaseEnd::default();
         end.lease = lease;
         end.has_expired = true;
         end.keys = vec![key.to_owned()];
-        Entry::new(lease, Event::LeaseEnded(end))
+        TimelineEntry::new(lease, TimelineEvent::LeaseEnded(end))
     }
 
-    fn read(timeline: &Timeline, request: &TimelineRequest) -> Vec<Entry> {
+    fn read(timeline: &StoredTimeline, request: &TimelineRequest) -> Vec<TimelineEntry> {
         let lines = timeline.read(request).expect("the database is not damaged");
-        lines.lines().map(|line| Entry::from_line(line).expect("the line is whole")).collect()
+        lines.lines().map(|line| TimelineEntry::from_line(line).expect("the line is whole")).collect()
     }
 
     #[test]
@@ -270,21 +277,27 @@ mod tests {
         let (_directory, mut timeline) = open();
         timeline.events.bytes_max = 400;
         timeline.leases.file_bytes = 1;
-        let leader = Entry::new(1, Event::Leader { term: 2, leader: Some(7) });
+        let leader = TimelineEntry::new(1, TimelineEvent::Leader { term: 2, leader: Some(7) });
         timeline.add(std::slice::from_ref(&leader)).expect("the database is not damaged");
         for at_ms in 2..100 {
             timeline.add(&[expiry(at_ms, "k")]).expect("the database is not damaged");
         }
-        let events = |timeline: &Timeline| read(timeline, &TimelineRequest::default());
-        assert_eq!(events(&timeline), [leader.clone(), Entry::new(35, Event::Dropped { of_leases: true })]);
+        let events = |timeline: &StoredTimeline| read(timeline, &TimelineRequest::default());
+        assert_eq!(
+            events(&timeline),
+            [leader.clone(), TimelineEntry::new(35, TimelineEvent::Dropped { of_leases: true })]
+        );
         for at_ms in 100..120 {
             timeline
-                .add(&[Entry::new(at_ms, Event::Paused { ms: 900 })])
+                .add(&[TimelineEntry::new(at_ms, TimelineEvent::Paused { ms: 900 })])
                 .expect("the database is not damaged");
         }
         let kept = events(&timeline);
         assert_eq!(kept[0], leader);
-        assert_eq!(kept[2], Entry::new(kept[3].at_ms - 1, Event::Dropped { of_leases: false }));
+        assert_eq!(
+            kept[2],
+            TimelineEntry::new(kept[3].at_ms - 1, TimelineEvent::Dropped { of_leases: false })
+        );
         assert!(kept.len() < 10 && timeline.events.bytes <= 400, "{kept:?}");
     }
 }

@@ -13,25 +13,25 @@ use crate::host::system;
 const SOCKET: &str = "/run/systemd/journal/socket";
 
 /// A connection to the journal.
-pub struct Journal {
+pub struct SystemdJournal {
     socket: UnixDatagram,
     /// Name of the program, by which `journalctl -t` finds the lines.
     identifier: String,
 }
 
-impl Journal {
+impl SystemdJournal {
     /// Connects to the journal.
     /// Errors: this machine has no systemd journal.
-    pub fn open() -> io::Result<Journal> {
-        Journal::at(Path::new(SOCKET))
+    pub fn open() -> io::Result<SystemdJournal> {
+        SystemdJournal::at(Path::new(SOCKET))
     }
 
-    fn at(path: &Path) -> io::Result<Journal> {
+    fn at(path: &Path) -> io::Result<SystemdJournal> {
         let socket = UnixDatagram::unbound()?;
         socket.connect(path)?;
         let program = std::env::args_os().next().unwrap_or_default();
         let identifier = Path::new(&program).file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Journal { socket, identifier })
+        Ok(SystemdJournal { socket, identifier })
     }
 
     /// Sends one line. If that fails, the line is written to standard error.
@@ -92,7 +92,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let path = directory.path().join("socket");
         let receiver = UnixDatagram::bind(&path).expect("the directory is writable");
-        let journal = Journal::at(&path).expect("the socket is open");
+        let journal = SystemdJournal::at(&path).expect("the socket is open");
         let mut entry = [0; 200];
         for (line, priority) in [
             ("{\"level\":\"warn\",\"msg\":\"a\"}\n", 4),
@@ -105,7 +105,7 @@ mod tests {
             let expected = [head.as_bytes(), &(text.len() as u64).to_le_bytes(), line.as_bytes()].concat();
             assert_eq!(&entry[..length], expected);
         }
-        assert!(Journal::at(&directory.path().join("none")).is_err());
+        assert!(SystemdJournal::at(&directory.path().join("none")).is_err());
     }
 
     #[test]
@@ -113,7 +113,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let path = directory.path().join("socket");
         let receiver = UnixDatagram::bind(&path).expect("the directory is writable");
-        let journal = Journal::at(&path).expect("the socket is open");
+        let journal = SystemdJournal::at(&path).expect("the socket is open");
         let line = format!("{{\"level\":\"info\",\"msg\":\"{}\"}}\n", "x".repeat(8 << 20));
         journal.write_line(line.as_bytes()).expect("the entry is sent as a file");
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];

@@ -23,7 +23,7 @@ use holdfast_core::request::Member;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::verdict::Verdict;
 use holdfast_core::wal::seal::Tail;
-use holdfast_core::wal::{Dropped, Identity, Layout, watermark};
+use holdfast_core::wal::{DroppedFrame, Identity, Layout, watermark};
 use holdfast_incident::recording::Opening;
 use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
@@ -53,7 +53,7 @@ pub enum StartError {
     #[error(transparent)]
     Flags(#[from] ClusterError),
     #[error(transparent)]
-    Join(#[from] join::Refusal),
+    Join(#[from] join::JoinRefusal),
     #[cfg(not(madsim))]
     #[error(transparent)]
     Discovery(#[from] discovery::DiscoveryError),
@@ -217,7 +217,7 @@ pub(super) async fn open<D: Disk, C>(
                 other.introduction.as_ref().is_none_or(|it| opened.node.counts_as_running(it))
             };
             let running: Vec<MemberId> = responders.iter().filter(counts).map(|other| other.id).collect();
-            opened.node.check_forced_start(&running).map_err(join::Refusal::MajorityRuns)?;
+            opened.node.check_forced_start(&running).map_err(join::JoinRefusal::MajorityRuns)?;
             return Ok(*opened);
         }
         Stored::Nothing(recovered) => *recovered,
@@ -291,7 +291,7 @@ async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result
     if settings.initial_cluster_state == ClusterState::Existing {
         let Joined { identity, members, has_etcd } = join::join(settings, transport).await?;
         if has_etcd && !config.storage.from_etcd {
-            return Err(join::Refusal::Etcd.into());
+            return Err(join::JoinRefusal::Etcd.into());
         }
         return Ok(FirstStart::joining(identity, members));
     }
@@ -334,7 +334,7 @@ fn log_recovery(found: &Found) {
         warn!(path, %fault, "a snapshot is damaged; an older one or the log is used instead");
     }
     if let Some(dropped) = found.dropped() {
-        let Dropped { file: path, offset, lsn } = dropped;
+        let DroppedFrame { file: path, offset, lsn } = dropped;
         if found.log.tail() == Tail::Damaged {
             error!(
                 path,

@@ -63,7 +63,7 @@ impl Default for Window {
 }
 
 #[derive(Debug, Default)]
-pub struct Clients {
+pub struct ClientActivity {
     current: Window,
     previous: Window,
 }
@@ -122,7 +122,7 @@ fn bytes_of(put: &PutRequest) -> i64 {
     i64::try_from(put.key.len() + put.value.len()).unwrap_or(i64::MAX)
 }
 
-impl Clients {
+impl ClientActivity {
     /// Counts a request that has arrived, whether or not it will succeed.
     pub fn count(&mut self, now: Instant, origin: Origin, credentials: &Credentials, request: &Request) {
         let Some(address) = Address::of(origin) else { return };
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_address_for_two_windows() {
-        let mut clients = Clients::default();
+        let mut clients = ClientActivity::default();
         let user = Credentials::Certificate("app".to_owned());
         clients.count(Instant(0), Origin::Member, &Credentials::None, &put());
         clients.count(Instant(0), from(1), &Credentials::None, &put());
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn many_addresses_shorten_the_window() {
-        let mut clients = Clients::default();
+        let mut clients = ClientActivity::default();
         for last in 0..=1024 {
             clients.count(Instant(u64::from(last)), from(last), &Credentials::None, &put());
         }

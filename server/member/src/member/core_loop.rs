@@ -24,7 +24,7 @@ use super::observers::{FinishedTurn, Observers};
 use super::recovery::{meet, publish_introductions};
 use crate::disk::Disk;
 use crate::disk::log_writer::LogWork;
-use crate::event::{DiskFailure, Event};
+use crate::event::{DiskFailure, WorkerEvent};
 use crate::logs::event_log;
 use crate::member::clock::MemberClock;
 use crate::member::observed_node::ObservedNode;
@@ -88,7 +88,7 @@ pub(super) struct Turns {
 }
 
 impl<D: Disk, C: MemberClock> CoreLoop<D, C> {
-    /// Runs until `Event::Stop`. Callers that are still waiting then receive `Status::Stopped`.
+    /// Runs until `WorkerEvent::Stop`. Callers that are still waiting then receive `Status::Stopped`.
     /// Errors: the node halted or the disk failed. Nothing was acknowledged after that.
     pub async fn run(mut self, mut inbox: Inbox) -> Result<(), ExitReason> {
         let ended = self.take_turns(&mut inbox).await;
@@ -135,9 +135,9 @@ impl<D: Disk, C: MemberClock> CoreLoop<D, C> {
     fn collect(&mut self, inbox: &mut Inbox) -> Result<ControlFlow<()>, ExitReason> {
         for event in inbox.workers.take() {
             match event {
-                Event::Input(input) => self.turns.inputs.push(input),
-                Event::DiskFailed(failure) => return Err(failure.into()),
-                Event::Stop => return Ok(ControlFlow::Break(())),
+                WorkerEvent::Input(input) => self.turns.inputs.push(input),
+                WorkerEvent::DiskFailed(failure) => return Err(failure.into()),
+                WorkerEvent::Stop => return Ok(ControlFlow::Break(())),
             }
         }
         for meeting in inbox.meetings.take() {

@@ -21,16 +21,16 @@ use holdfast_core::request::{Member, Request, Response, StatusResponse};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::from_etcd::EtcdPeers;
 use holdfast_net::peer::{Roster, Shared};
-use keys::{Keys, Outcome};
-use leases::Leases;
+use keys::{Keys, KeysOutcome};
+use leases::LeaseComparison;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
-use verdict::Verdict;
+use verdict::ComparisonFile;
 
 use crate::config::ServerConfig;
 use crate::disk::data_dir::MEMBER;
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::worker;
 use crate::logs::manual::COMPARISON_WITH_ETCD;
 use crate::metrics::Metrics;
@@ -46,15 +46,15 @@ pub fn start(
     config: &ServerConfig,
     shared: &Shared,
     core_handle: &CoreHandle,
-    events: &mpsc::UnboundedSender<Event>,
+    events: &mpsc::UnboundedSender<WorkerEvent>,
     metrics: &Metrics,
     published: oneshot::Receiver<()>,
 ) -> io::Result<oneshot::Receiver<()>> {
     let Some(peers) = shared.etcd.clone() else { return Ok(published) };
     let comparison = EtcdComparison {
         keys: Keys::new(Arc::clone(&peers), core_handle.clone()),
-        leases: Leases::default(),
-        verdict: Verdict::new(&config.storage.data_dir.join(MEMBER)),
+        leases: LeaseComparison::default(),
+        verdict: ComparisonFile::new(&config.storage.data_dir.join(MEMBER)),
         findings: Findings::default(),
         peers,
         core_handle: core_handle.clone(),
@@ -76,13 +76,13 @@ pub fn start(
 
 struct EtcdComparison {
     keys: Keys,
-    leases: Leases,
-    verdict: Verdict,
+    leases: LeaseComparison,
+    verdict: ComparisonFile,
     findings: Findings,
     peers: Arc<EtcdPeers>,
     core_handle: CoreHandle,
     roster: watch::Receiver<Roster>,
-    events: mpsc::WeakUnboundedSender<Event>,
+    events: mpsc::WeakUnboundedSender<WorkerEvent>,
     metrics: Metrics,
 }
 
@@ -162,7 +162,7 @@ impl EtcdComparison {
             && let Some(events) = self.events.upgrade()
         {
             // The core loop may have ended.
-            events.send(Event::Input(Input::ComparedWithEtcd(difference))).ok();
+            events.send(WorkerEvent::Input(Input::ComparedWithEtcd(difference))).ok();
         }
         self.peers.offer_comparisons(&self.core_handle, self.findings.keys == Finding::Equal);
         self.compare_users(is_first).await;
@@ -176,7 +176,7 @@ impl EtcdComparison {
         let compacted = self.metrics.store.compact_revision.get();
         let outcome = self.keys.compare(&status, compacted, before == Finding::Equal).await;
         *equality = Some(match (outcome, before) {
-            (Outcome::Equal { revision }, _) => {
+            (KeysOutcome::Equal { revision }, _) => {
                 if first_equal.is_none() {
                     info!(revision, "this member follows etcd, and has the same data");
                 }
@@ -187,9 +187,9 @@ impl EtcdComparison {
                     writes: (revision - first).max(0).cast_unsigned(),
                 }
             }
-            (Outcome::Different { .. }, _) | (_, Finding::Different) => {
+            (KeysOutcome::Different { .. }, _) | (_, Finding::Different) => {
                 let revision =
-                    if let Outcome::Different { revision } = outcome { Some(revision) } else { None };
+                    if let KeysOutcome::Different { revision } = outcome { Some(revision) } else { None };
                 error!(
                     revision,
                     "the data of this member differs from that of etcd; it serves no clients and does not lead, but \
@@ -203,7 +203,7 @@ impl EtcdComparison {
                 first_equal.get_or_insert((Instant::now(), status.header.revision));
                 equality.unwrap_or(Equality::Equal { seconds: 0, writes: 0 })
             }
-            (Outcome::Deferred, Finding::Unknown) => {
+            (KeysOutcome::Deferred, Finding::Unknown) => {
                 if *equality != Some(Equality::Deferred) {
                     warn!(
                         "the keys of this member are not compared yet, because etcd's leader would pause writes to \
@@ -213,7 +213,7 @@ impl EtcdComparison {
                 }
                 Equality::Deferred
             }
-            (Outcome::Undecided, Finding::Unknown) => Equality::Unknown,
+            (KeysOutcome::Undecided, Finding::Unknown) => Equality::Unknown,
         });
         if *keys != before {
             self.verdict.write(*keys);

@@ -5,7 +5,7 @@ use holdfast_net::peer::{Meeting, PeerEvent};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-use crate::event::{DiskFailure, Event};
+use crate::event::{DiskFailure, WorkerEvent};
 
 /// Limit for what one turn takes from a lane. The rest waits for the next turn.
 const BATCH_MAX: usize = 4096;
@@ -13,7 +13,7 @@ const BATCH_MAX: usize = 4096;
 /// Everything that is sent to the core loop. Each kind of sender has a lane, so that a flood of clients delays neither
 /// the disk nor other members.
 pub(super) struct Inbox {
-    pub workers: Lane<Event>,
+    pub workers: Lane<WorkerEvent>,
     pub meetings: Lane<Meeting>,
     pub peers: Lane<PeerEvent>,
     pub clients: Lane<Inbound>,
@@ -27,7 +27,7 @@ pub(super) struct Lane<T> {
 
 impl Inbox {
     pub fn new(
-        workers: UnboundedReceiver<Event>,
+        workers: UnboundedReceiver<WorkerEvent>,
         meetings: UnboundedReceiver<Meeting>,
         peers: UnboundedReceiver<PeerEvent>,
         clients: UnboundedReceiver<Inbound>,
@@ -47,7 +47,7 @@ impl Inbox {
             biased;
             is_open = self.workers.wait() => {
                 if !is_open {
-                    self.workers.arrived.push(Event::DiskFailed(DiskFailure::WorkerEnded("each disk writer")));
+                    self.workers.arrived.push(WorkerEvent::DiskFailed(DiskFailure::WorkerEnded("each disk writer")));
                 }
             }
             // The loop itself has senders of these lanes, so they stay open.
@@ -61,7 +61,7 @@ impl Inbox {
     /// Why the log writer has ended. It has reported that before, but the event may still be in its lane.
     pub fn log_writer_failure(&mut self) -> DiskFailure {
         while let Ok(event) = self.workers.queue.try_recv() {
-            if let Event::DiskFailed(failure) = event {
+            if let WorkerEvent::DiskFailed(failure) = event {
                 return failure;
             }
         }

@@ -11,7 +11,7 @@ use holdfast_core::{Node, Response, Status};
 use holdfast_net::core_handle::{Call, CoreHandle};
 use tokio::sync::watch;
 
-use super::clients::Clients;
+use super::clients::ClientActivity;
 use super::quotas::Quotas;
 use super::reports::{self, RequestReport};
 use super::streams::Streams;
@@ -29,7 +29,7 @@ pub(super) struct Observers {
     journal: JournalWriter,
     progress: Progress,
     quotas: Option<Quotas>,
-    pub clients: Clients,
+    pub clients: ClientActivity,
     traced: TracedWaits,
     verdicts: VerdictLog,
     /// Receives the last verdict when the core loop ends.
@@ -86,7 +86,7 @@ impl Observers {
             journal,
             progress,
             quotas,
-            clients: Clients::default(),
+            clients: ClientActivity::default(),
             traced: TracedWaits::default(),
             verdicts: VerdictLog::default(),
             last_verdict: watch::Sender::default(),

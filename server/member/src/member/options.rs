@@ -38,12 +38,12 @@ fn options_of_flags(config: &ServerConfig) -> Options {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ReadContext, StartAction, parse};
+    use crate::config::{FlagContext, StartAction, parse};
 
     #[test]
     fn defaults_of_the_core_are_those_of_a_member_that_other_machines_can_reach() {
         let flags = ["--listen-peer-urls=http://0.0.0.0:2380".to_owned()];
-        let Ok(StartAction::Run(config)) = parse(&flags, &ReadContext::EMPTY) else { panic!("it is valid") };
+        let Ok(StartAction::Run(config)) = parse(&flags, &FlagContext::EMPTY) else { panic!("it is valid") };
         assert_eq!(options_of_flags(&config), Options::default());
     }
 }

@@ -14,7 +14,7 @@ use holdfast_core::Input;
 use holdfast_core::request::Secret;
 use tokio::sync::mpsc;
 
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::worker;
 
 /// The cost that is used if `--bcrypt-cost` is not valid for bcrypt.
@@ -56,7 +56,7 @@ impl Passwords {
     /// Starts the workers, which send their results to `events`. `cost`: each increment doubles the work. Values that
     /// are invalid for bcrypt are replaced with 10, as in etcd.
     /// Errors: the system cannot start a thread.
-    pub fn start(cost: u32, events: &mpsc::UnboundedSender<Event>) -> std::io::Result<Passwords> {
+    pub fn start(cost: u32, events: &mpsc::UnboundedSender<WorkerEvent>) -> std::io::Result<Passwords> {
         let cost = if COSTS.contains(&cost) { cost } else { COST_DEFAULT };
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut workers = Vec::new();
@@ -91,7 +91,11 @@ impl Passwords {
     }
 }
 
-async fn run_jobs(mut jobs: mpsc::UnboundedReceiver<Job>, cost: u32, events: &mpsc::UnboundedSender<Event>) {
+async fn run_jobs(
+    mut jobs: mpsc::UnboundedReceiver<Job>,
+    cost: u32,
+    events: &mpsc::UnboundedSender<WorkerEvent>,
+) {
     while let Some(first) = jobs.recv().await {
         let mut waiting = vec![first];
         loop {
@@ -111,12 +115,12 @@ async fn run_jobs(mut jobs: mpsc::UnboundedReceiver<Job>, cost: u32, events: &mp
 }
 
 /// Computes the result of a job. Waiting jobs that check the same password against the same hash are completed with it.
-fn run_job(next: Job, waiting: &mut Vec<Job>, cost: u32) -> Vec<Event> {
+fn run_job(next: Job, waiting: &mut Vec<Job>, cost: u32) -> Vec<WorkerEvent> {
     match next {
         Job::Hash { job, password } => {
             let hash = bcrypt::hash_with_salt(&password.0, cost, rand::random())
                 .expect("the cost is valid, and the core refuses passwords that are too long for bcrypt");
-            vec![Event::Input(Input::PasswordHashed { job, hash: Secret::new(hash.to_string()) })]
+            vec![WorkerEvent::Input(Input::PasswordHashed { job, hash: Secret::new(hash.to_string()) })]
         }
         Job::Check { job, password, hash } => {
             // An invalid hash, or an empty one, matches no password.
@@ -132,7 +136,8 @@ fn run_job(next: Job, waiting: &mut Vec<Job>, cost: u32) -> Vec<Event> {
                 }
                 _ => true,
             });
-            let result = |job| Event::Input(Input::PasswordChecked { job, fits, entropy: rand::random() });
+            let result =
+                |job| WorkerEvent::Input(Input::PasswordChecked { job, fits, entropy: rand::random() });
             jobs.into_iter().map(result).collect()
         }
     }
@@ -147,14 +152,14 @@ mod tests {
     fn hash_of(password: &'static str) -> Secret {
         let request = Job::Hash { job: 1, password: Secret::new(password) };
         match run_job(request, &mut Vec::new(), 4).pop() {
-            Some(Event::Input(Input::PasswordHashed { job: 1, hash })) => hash,
+            Some(WorkerEvent::Input(Input::PasswordHashed { job: 1, hash })) => hash,
             other => panic!("{other:?}"),
         }
     }
 
     fn fits(password: &'static str, hash: Secret) -> bool {
         match run_job(check(2, password, &hash), &mut Vec::new(), 4).pop() {
-            Some(Event::Input(Input::PasswordChecked { job: 2, fits, .. })) => fits,
+            Some(WorkerEvent::Input(Input::PasswordChecked { job: 2, fits, .. })) => fits,
             other => panic!("{other:?}"),
         }
     }
@@ -188,7 +193,7 @@ mod tests {
         let mut jobs = Vec::new();
         let mut tokens = BTreeSet::new();
         for event in results {
-            let Event::Input(Input::PasswordChecked { job, fits: true, entropy }) = event else {
+            let WorkerEvent::Input(Input::PasswordChecked { job, fits: true, entropy }) = event else {
                 panic!("{event:?}")
             };
             jobs.push(job);
@@ -212,7 +217,7 @@ mod tests {
         drop(sender);
         run_jobs(jobs, 4, &events).await;
         for expected in [3, 2, 1] {
-            let Ok(Event::Input(Input::PasswordHashed { job, .. })) = results.try_recv() else {
+            let Ok(WorkerEvent::Input(Input::PasswordHashed { job, .. })) = results.try_recv() else {
                 panic!("the result of job {expected} is missing")
             };
             assert_eq!(job, expected);

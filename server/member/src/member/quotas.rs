@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use crate::config::quotas::QuotasFile;
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::worker;
 use crate::metrics::Metrics;
 
@@ -43,7 +43,7 @@ impl Quotas {
     pub fn start(
         file: QuotasFile,
         core_handle: &CoreHandle,
-        events: mpsc::UnboundedSender<Event>,
+        events: mpsc::UnboundedSender<WorkerEvent>,
     ) -> io::Result<Quotas> {
         let (sender, contents) =
             watch::channel(Contents { rules: Arc::clone(&file.rules), is_outdated: false });
@@ -104,7 +104,11 @@ pub(super) fn refusal(group: &GroupUse) -> String {
 
 /// Reads the file until the member ends. An editor may be in the middle of writing it, so new contents count only when
 /// they are read twice.
-async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, events: mpsc::UnboundedSender<Event>) {
+async fn follow(
+    file: QuotasFile,
+    contents: watch::Sender<Contents>,
+    events: mpsc::UnboundedSender<WorkerEvent>,
+) {
     let mut accepted = Ok(QuotaRules::clone(&file.rules));
     let mut previous = accepted.clone();
     while tokio::time::timeout(INTERVAL, events.closed()).await.is_err() {
@@ -121,7 +125,7 @@ async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, events: mps
                     }
                     let rules = Arc::new(rules.clone());
                     // If the core loop has ended, so does this one.
-                    events.send(Event::Input(Input::PrefixQuotas(Arc::clone(&rules)))).ok();
+                    events.send(WorkerEvent::Input(Input::PrefixQuotas(Arc::clone(&rules)))).ok();
                     contents.send_replace(Contents { rules, is_outdated: false });
                 }
                 Err(error) => {

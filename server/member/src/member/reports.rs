@@ -8,7 +8,7 @@ use holdfast_net::core_handle::Origin;
 
 use crate::logs;
 use crate::logs::requests::RequestLog;
-use crate::metrics::requests::{self, Kind, RequestTimer, SLOW_READ_MIN};
+use crate::metrics::requests::{self, RequestKind, RequestTimer, SLOW_READ_MIN};
 use crate::metrics::{Metrics, Share};
 
 /// A request that has no response yet.
@@ -37,7 +37,7 @@ impl RequestReport {
         if metrics.raft.is_leader.get() == 1 {
             match result {
                 Ok(Response::LeaseKeepAlive { ttl, .. }) if *ttl > 0 => metrics.store.lease_renewed.inc(),
-                _ if self.timer.kind == Kind::Promotion => on_promotion(node, metrics, refusal),
+                _ if self.timer.kind == RequestKind::Promotion => on_promotion(node, metrics, refusal),
                 _ => {}
             }
         }
@@ -57,7 +57,7 @@ impl RequestReport {
             Some(Status::ContextCanceled) => took >= SLOW_READ_MIN && metrics.raft.has_leader.get() == 0,
             _ => false,
         };
-        if self.timer.kind == Kind::Read && lacks_quorum {
+        if self.timer.kind == RequestKind::Read && lacks_quorum {
             logs::requests::read_timed_out(took);
         }
     }

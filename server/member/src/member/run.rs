@@ -32,10 +32,10 @@ use crate::disk::ledger_writer::LedgerWriter;
 use crate::disk::log_scrubber::{LogScrubber, ScrubRequest};
 use crate::disk::log_writer::{LogWork, LogWriter, create_spares};
 use crate::disk::watermark_writer::{WatermarkWriter, Watermarks};
-use crate::event::Event;
+use crate::event::WorkerEvent;
 use crate::host::Progress;
 use crate::host::worker::{self, Worker};
-use crate::http::Versions;
+use crate::http::ReportedVersions;
 use crate::http::peer_port::PeerEndpoints;
 use crate::journal::JournalWriter;
 use crate::member::boot::{Opened, StartError, Stored, open, read};
@@ -54,11 +54,11 @@ use crate::peers::{Peers, dial_all};
 use crate::{disk::data_dir::MEMBER, disk::from_etcd::rules, member::etcd_comparison};
 
 /// A running member. Clients reach it through `core_handle`.
-pub struct Member {
+pub struct StartedMember {
     pub core_handle: CoreHandle,
     pub identity: Identity,
     pub metrics: Metrics,
-    pub events: mpsc::UnboundedSender<Event>,
+    pub events: mpsc::UnboundedSender<WorkerEvent>,
     pub core: Worker<Result<(), ExitReason>>,
     /// Ends after the core loop, when the end of the log is recorded.
     pub watermark: Worker<()>,
@@ -88,7 +88,7 @@ struct Assembled<D, C> {
     core_handle: CoreHandle,
     identity: Identity,
     metrics: Metrics,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<WorkerEvent>,
     published: tokio::sync::oneshot::Receiver<()>,
     core: CoreLoop<D, C>,
     inbox: Inbox,
@@ -126,7 +126,7 @@ pub async fn start<D: Disk, C: MemberClock>(
     config: &ServerConfig,
     limits: Limits,
     host: Host<D, C>,
-) -> Result<Member, StartError> {
+) -> Result<StartedMember, StartError> {
     let stored = read(config, &host, &limits, host.journal.past_size())?;
     start_from(config, limits, host, stored).await
 }
@@ -137,7 +137,7 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     limits: Limits,
     host: Host<D, C>,
     stored: Stored,
-) -> Result<Member, StartError> {
+) -> Result<StartedMember, StartError> {
     let assembled = assemble(config, limits, host, stored).await?;
     let Assembled { core_handle, identity, metrics, events, published, core, inbox, writers, guards, links } =
         assembled;
@@ -177,7 +177,7 @@ pub async fn start_from<D: Disk, C: MemberClock>(
         })
         .map_err(StartError::Thread)?;
     }
-    Ok(Member { core_handle, identity, metrics, events, core, watermark, published })
+    Ok(StartedMember { core_handle, identity, metrics, events, core, watermark, published })
 }
 
 /// Follows the `--members-file` until the core loop ends, and returns its result. A member with outdated data would
@@ -285,7 +285,7 @@ async fn assemble<D: Disk, C: MemberClock>(
 fn new_guards<D: Disk>(
     stored_ledger: Option<Bytes>,
     disk: &D,
-    events: &mpsc::UnboundedSender<Event>,
+    events: &mpsc::UnboundedSender<WorkerEvent>,
     metrics: &Metrics,
 ) -> (Guards<D>, mpsc::UnboundedSender<Bytes>) {
     let (ledger, contents) = LedgerWriter::new(disk.clone(), stored_ledger, events.clone());
@@ -375,7 +375,7 @@ fn new_peer_links(
         let directory = config.storage.data_dir.join(MEMBER);
         shared.etcd = Some(EtcdPeers::new(shared.clone(), node, rules(config), directory));
     }
-    let versions = Versions::of_cluster();
+    let versions = ReportedVersions::of_cluster();
     let links = PeerLinks {
         peer_listener,
         service: PeerService::new(shared.clone()),

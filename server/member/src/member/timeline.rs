@@ -7,7 +7,7 @@ use holdfast_api::clock::WallClock;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::{Effect, Input, Node};
 use holdfast_incident::event::Run;
-use holdfast_incident::{Entry, Event, Observer};
+use holdfast_incident::{Observer, TimelineEntry, TimelineEvent};
 use holdfast_net::peer::{PeerNote, RoundTrips};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ pub struct TimelineWriter {
     wall: WallClock,
     journal: mpsc::Sender<JournalEntry>,
     /// Entries for which the queue of the journal had no space.
-    waiting: Vec<Entry>,
+    waiting: Vec<TimelineEntry>,
     failure: Option<String>,
     round_trips: RoundTrips,
 }
@@ -98,9 +98,11 @@ impl TimelineWriter {
     /// Drops the waiting entries about leases, or all of them if that is not enough.
     fn drop_waiting(&mut self) {
         self.waiting.retain(|entry| entry.event.lease().is_none());
-        self.waiting.push(Entry::new(self.wall.unix_ms(), Event::Dropped { of_leases: true }));
+        self.waiting
+            .push(TimelineEntry::new(self.wall.unix_ms(), TimelineEvent::Dropped { of_leases: true }));
         if self.waiting.len() > WAITING_MAX / 2 {
-            self.waiting = vec![Entry::new(self.wall.unix_ms(), Event::Dropped { of_leases: false })];
+            self.waiting =
+                vec![TimelineEntry::new(self.wall.unix_ms(), TimelineEvent::Dropped { of_leases: false })];
         }
     }
 

@@ -7,7 +7,7 @@ use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, GroupUsage};
 use holdfast_core::Node;
 use holdfast_core::clients::{ConnectionId, InNode, LeaseOwners, MemoryHolder};
 use holdfast_core::quotas::GroupUse;
-use holdfast_net::connection_memory::{Client, Connection, Traffic};
+use holdfast_net::connection_memory::{ConnectedClient, Connection, Traffic};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::core_handle::usage::TrafficSample;
 
@@ -39,16 +39,16 @@ pub(super) fn take_census(node: &Node, core_handle: &CoreHandle) -> u64 {
 }
 
 /// The sum of what the connections of a client have done since a sample.
-fn growth(client: &Client, earlier: &TrafficSample, of: fn(&Traffic) -> u64) -> u64 {
+fn growth(client: &ConnectedClient, earlier: &TrafficSample, of: fn(&Traffic) -> u64) -> u64 {
     let of_one = |it: &Connection| of(&it.traffic()) - earlier.by_connection.get(&it.number()).map_or(0, of);
     client.connections.iter().map(of_one).sum()
 }
 
-pub(super) fn of_turns(clients: &[Client], earlier: &TrafficSample) -> Vec<ClientTurns> {
-    let served_ns = |client: &Client| growth(client, earlier, |traffic| traffic.served_ns);
+pub(super) fn of_turns(clients: &[ConnectedClient], earlier: &TrafficSample) -> Vec<ClientTurns> {
+    let served_ns = |client: &ConnectedClient| growth(client, earlier, |traffic| traffic.served_ns);
     let all_served_ns: u64 = clients.iter().map(served_ns).sum();
     let percent = |part: u64, whole: u64| (100 * part / whole.max(1)).min(100) as u32;
-    let row = |client: &Client| {
+    let row = |client: &ConnectedClient| {
         let connections = client.connections.len() as u64;
         let delayed_ns = growth(client, earlier, |traffic| traffic.delayed_ns) / connections;
         ClientTurns {
@@ -75,13 +75,13 @@ pub(super) fn of_turns(clients: &[Client], earlier: &TrafficSample) -> Vec<Clien
 }
 
 pub(super) fn of_clients(
-    clients: &[Client],
+    clients: &[ConnectedClient],
     earlier: &TrafficSample,
     leases: &LeaseOwners,
 ) -> Vec<ClientUsage> {
     // All connections of a Unix socket have one address.
     let mut counted = BTreeSet::new();
-    let row = |client: &Client| {
+    let row = |client: &ConnectedClient| {
         let holdings = || client.account.connections.iter().map(|(_, holding)| holding);
         let rate = |of| (growth(client, earlier, of) as f64 / earlier.age.as_secs_f64()).round() as u64;
         let addresses = client.connections.iter().filter_map(|it| it.origin().address());

@@ -14,7 +14,7 @@ use crate::metrics::{Metrics, Share, success};
 
 /// Kinds of requests that have metrics of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RequestKind {
     /// A request that etcd writes to its log, except for a membership change.
     Proposal,
     /// A read that requires a confirmation from other members. A login begins with one.
@@ -33,20 +33,20 @@ pub const SLOW_READ_MIN: Duration = Duration::from_millis(500);
 /// A request that has no response yet.
 #[derive(Debug)]
 pub struct RequestTimer {
-    pub kind: Kind,
+    pub kind: RequestKind,
     /// The name of the request in etcd's metrics; empty if its duration is not measured.
     name: &'static str,
     began: Instant,
 }
 
-impl Kind {
-    pub fn of(request: &Request) -> Kind {
+impl RequestKind {
+    pub fn of(request: &Request) -> RequestKind {
         match request {
-            Request::Range(range) if !range.serializable => Kind::Read,
-            Request::Txn(txn) if is_read_only(txn) && is_serializable(txn) => Kind::Other,
-            Request::Txn(txn) if is_read_only(txn) => Kind::Read,
+            Request::Range(range) if !range.serializable => RequestKind::Read,
+            Request::Txn(txn) if is_read_only(txn) && is_serializable(txn) => RequestKind::Other,
+            Request::Txn(txn) if is_read_only(txn) => RequestKind::Read,
             Request::MemberList { linearizable: true } | Request::Auth(AuthRequest::Authenticate { .. }) => {
-                Kind::Read
+                RequestKind::Read
             }
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -56,20 +56,20 @@ impl Kind {
             | Request::LeaseRevoke { .. }
             | Request::AlarmList { .. }
             | Request::AlarmSet { .. }
-            | Request::Auth(_) => Kind::Proposal,
-            Request::MemberPromote { .. } => Kind::Promotion,
-            Request::Defragment => Kind::Defragment,
-            Request::Hash => Kind::Hash,
-            Request::HashKv { .. } => Kind::HashKv,
-            _ => Kind::Other,
+            | Request::Auth(_) => RequestKind::Proposal,
+            Request::MemberPromote { .. } => RequestKind::Promotion,
+            Request::Defragment => RequestKind::Defragment,
+            Request::Hash => RequestKind::Hash,
+            Request::HashKv { .. } => RequestKind::HashKv,
+            _ => RequestKind::Other,
         }
     }
 }
 
 impl RequestTimer {
     pub fn begin(metrics: &Metrics, request: &Request) -> RequestTimer {
-        let kind = Kind::of(request);
-        if kind == Kind::Defragment {
+        let kind = RequestKind::of(request);
+        if kind == RequestKind::Defragment {
             metrics.disk.defrags.inc();
         }
         RequestTimer { kind, name: name(request), began: Instant::now() }
@@ -81,8 +81,8 @@ impl RequestTimer {
         let took = self.began.elapsed();
         let is_unfinished = refusal.is_some_and(is_unfinished);
         match self.kind {
-            Kind::Proposal if is_unfinished => metrics.raft.failed.inc(),
-            Kind::Read => {
+            RequestKind::Proposal if is_unfinished => metrics.raft.failed.inc(),
+            RequestKind::Read => {
                 if is_unfinished && refusal != Some(Status::ContextCanceled) {
                     metrics.raft.read_indexes_failed.inc();
                 }
@@ -91,14 +91,14 @@ impl RequestTimer {
                     metrics.raft.read_indexes_slow.inc();
                 }
             }
-            Kind::Defragment => {
+            RequestKind::Defragment => {
                 metrics.disk.defrags.dec();
                 if refusal.is_none() {
                     metrics.disk.defrag_seconds.observe(took.as_secs_f64());
                 }
             }
-            Kind::Hash => metrics.store.hash_seconds.observe(took.as_secs_f64()),
-            Kind::HashKv => metrics.store.hash_kv_seconds.observe(took.as_secs_f64()),
+            RequestKind::Hash => metrics.store.hash_seconds.observe(took.as_secs_f64()),
+            RequestKind::HashKv => metrics.store.hash_kv_seconds.observe(took.as_secs_f64()),
             _ => {}
         }
         if let Some(is_ok) = self.label(refusal) {
@@ -116,7 +116,7 @@ impl RequestTimer {
             _ if self.name.is_empty() => None,
             None => Some(true),
             Some(status) if is_malformed(status) || self.name == "Authenticate" => None,
-            Some(_) if self.kind != Kind::Proposal => Some(false),
+            Some(_) if self.kind != RequestKind::Proposal => Some(false),
             Some(Status::InvalidAuthToken) => None,
             Some(status) => Some(!is_unfinished(status) && status != Status::RequestTooLarge),
         }
@@ -133,7 +133,7 @@ impl RequestTimer {
                 metrics.work.record_range(false, share);
                 1
             }
-            Ok(Response::Txn(txn)) if self.kind != Kind::Proposal => ranges_of(txn),
+            Ok(Response::Txn(txn)) if self.kind != RequestKind::Proposal => ranges_of(txn),
             _ => return,
         };
         metrics.store.ranges.inc_by(ranges);

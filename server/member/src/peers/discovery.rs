@@ -20,7 +20,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::config::{ClusterSettings, Service, parse_initial_cluster};
+use crate::config::{ClusterSettings, DiscoveryService, parse_initial_cluster};
 
 const REGISTRY: &str = "/_etcd/registry";
 /// How often the pause between attempts is doubled. The longest pause is about four minutes.
@@ -47,7 +47,10 @@ enum Refusal {
 }
 
 /// Registers this member, and waits until all members have registered. Returns the settings with these members.
-pub async fn join(settings: &ClusterSettings, service: &Service) -> Result<ClusterSettings, DiscoveryError> {
+pub async fn join(
+    settings: &ClusterSettings,
+    service: &DiscoveryService,
+) -> Result<ClusterSettings, DiscoveryError> {
     let token = &service.token;
     let endpoints = service.endpoints.join(",");
     info!(
@@ -113,7 +116,7 @@ struct Registry {
 }
 
 impl Registry {
-    async fn open(settings: &ClusterSettings, service: &Service) -> Result<Registry, Refusal> {
+    async fn open(settings: &ClusterSettings, service: &DiscoveryService) -> Result<Registry, Refusal> {
         let client = client_config(service)?;
         let client =
             Client::connect(client).await.map_err(|error| Refusal::InvalidClient(error.to_string()))?;
@@ -314,8 +317,8 @@ fn read_size(value: &[u8]) -> Option<usize> {
 
 /// The settings of the client for the discovery service.
 /// Errors: a certificate file cannot be read or used.
-fn client_config(service: &Service) -> Result<Config, Refusal> {
-    let tls = tls::Config::new(&tls::Flags {
+fn client_config(service: &DiscoveryService) -> Result<Config, Refusal> {
+    let tls = tls::ClientTls::new(&tls::Flags {
         cert: service.cert.clone(),
         key: service.key.clone(),
         cacert: service.cacert.clone(),

@@ -67,7 +67,7 @@ pub struct Joined {
 /// Why the flags, or the lists that have arrived, do not allow this member to start.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum JoinRefusal {
     #[error(transparent)]
     Flags(#[from] ClusterError),
     #[error(
@@ -97,7 +97,7 @@ pub enum Refusal {
 /// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by
 /// member, and finds this member in it by its peer URLs.
 /// Errors: no member responds, the flags describe another cluster, or this member has been started before.
-pub async fn join(settings: &ClusterSettings, transport: &PeerTransport) -> Result<Joined, Refusal> {
+pub async fn join(settings: &ClusterSettings, transport: &PeerTransport) -> Result<Joined, JoinRefusal> {
     let cluster = settings.check_join()?;
     let urls = other_urls(&cluster, &settings.name);
     let deadline = Instant::now() + JOIN_TIMEOUT;
@@ -130,10 +130,10 @@ async fn decide<'a>(
     cluster: &MemberUrls,
     url_count: usize,
     mut responses: impl Stream<Item = Response<'a>> + Unpin,
-) -> Result<Joined, Refusal> {
+) -> Result<Joined, JoinRefusal> {
     let mut lists: BTreeMap<&str, MemberList> = BTreeMap::new();
     let mut tried = BTreeSet::new();
-    let mut result = Err(Refusal::NoList);
+    let mut result = Err(JoinRefusal::NoList);
     let mut objections_end: Option<Instant> = None;
     loop {
         let next = match objections_end.map(|end| end.saturating_duration_since(Instant::now())) {
@@ -151,7 +151,7 @@ async fn decide<'a>(
             Ok(_) | Err(_) => {}
         }
         let before = std::mem::replace(&mut result, choose(name, cluster, lists.values().collect()));
-        if let Err(refusal @ Refusal::Mismatch { .. }) = &result
+        if let Err(refusal @ JoinRefusal::Mismatch { .. }) = &result
             && before.err().as_ref() != Some(refusal)
         {
             info!(reason = %refusal, "waiting for a member list that contains the addition of this member");
@@ -159,7 +159,7 @@ async fn decide<'a>(
         match result {
             Ok(_) if tried.len() == url_count => return result,
             // The member that removed the old id would have reported that.
-            Err(Refusal::AlreadyStarted(_)) if lists.len() == url_count => return result,
+            Err(JoinRefusal::AlreadyStarted(_)) if lists.len() == url_count => return result,
             Ok(_) => objections_end = objections_end.or(Some(Instant::now() + OBJECTION_TIMEOUT)),
             Err(_) => objections_end = None,
         }
@@ -168,7 +168,7 @@ async fn decide<'a>(
 
 /// Chooses the newest list that matches `--initial-cluster`, and whose id for this member is unused according to all
 /// lists. Errors: the refusal by the newest list.
-fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Result<Joined, Refusal> {
+fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Result<Joined, JoinRefusal> {
     // A removed member stands for two changes of the membership, and a current one for one.
     lists.sort_by_key(|list| std::cmp::Reverse(list.members.len() + 2 * list.removed.len()));
     let results = lists.iter().map(|list| {
@@ -177,7 +177,7 @@ fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Resu
             return Err(mismatch(&list.members, format!("member {member_id:x} has been removed")));
         }
         if lists.iter().any(|other| has_started(other, member_id)) {
-            return Err(Refusal::AlreadyStarted(member_id));
+            return Err(JoinRefusal::AlreadyStarted(member_id));
         }
         let identity = Identity { cluster_id: list.cluster_id, member_id };
         Ok(Joined {
@@ -186,11 +186,15 @@ fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Resu
             has_etcd: lists.iter().any(|list| list.has_etcd),
         })
     });
-    results.min_by_key(Result::is_err).unwrap_or(Err(Refusal::NoList))
+    results.min_by_key(Result::is_err).unwrap_or(Err(JoinRefusal::NoList))
 }
 
 /// Finds this member among `members`, after a comparison of them with `--initial-cluster`.
-fn find_this_member(this_name: &str, cluster: &MemberUrls, members: &[Member]) -> Result<MemberId, Refusal> {
+fn find_this_member(
+    this_name: &str,
+    cluster: &MemberUrls,
+    members: &[Member],
+) -> Result<MemberId, JoinRefusal> {
     let mismatch = |why: String| mismatch(members, why);
     if members.len() != cluster.len() {
         return Err(mismatch("member count is unequal".to_owned()));
@@ -221,24 +225,24 @@ pub async fn check_not_bootstrapped(
     member_id: MemberId,
     transport: &PeerTransport,
     follows_etcd: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), JoinRefusal> {
     let urls = other_urls(cluster, &settings.name);
     let responses =
         join_all(urls.iter().map(|url| request_members(None, transport, url, OBJECTION_TIMEOUT))).await;
     let lists = || responses.iter().flatten().map(|(list, _)| list);
     if lists().any(|list| has_started(list, member_id)) {
-        return Err(Refusal::AlreadyStarted(member_id));
+        return Err(JoinRefusal::AlreadyStarted(member_id));
     }
     // After `member replace`, the flags still yield the id of the removed member.
     let replaced = lists().filter(|list| list.removed.contains(&member_id));
     if let Some(successor) =
         replaced.flat_map(|list| &list.members).find(|member| member.name == settings.name)
     {
-        return Err(Refusal::AlreadyStarted(successor.id));
+        return Err(JoinRefusal::AlreadyStarted(successor.id));
     }
     // The two programs do not begin their logs with the same entries.
     if follows_etcd && lists().any(|list| list.has_etcd) {
-        return Err(Refusal::Etcd);
+        return Err(JoinRefusal::Etcd);
     }
     Ok(())
 }
@@ -256,9 +260,9 @@ fn other_urls(cluster: &MemberUrls, name: &str) -> Vec<String> {
 }
 
 /// The refusal for a list that does not match the flags. It has the members in the form that etcd uses in this error.
-fn mismatch(members: &[Member], why: String) -> Refusal {
+fn mismatch(members: &[Member], why: String) -> JoinRefusal {
     let each = members.iter().map(|Member { id, peer_urls, .. }| format!("{id:x}={}", peer_urls.join(",")));
-    Refusal::Mismatch { members: format!("[{}]", each.collect::<Vec<_>>().join(" ")), why }
+    JoinRefusal::Mismatch { members: format!("[{}]", each.collect::<Vec<_>>().join(" ")), why }
 }
 
 #[cfg(all(test, not(madsim)))]

@@ -6,7 +6,7 @@ use holdfast_net::peer::PeerService;
 #[cfg(not(madsim))]
 mod real {
     use holdfast_net::core_handle::CoreHandle;
-    use holdfast_net::listen::{Bound, Listener, Security, serve_peers, serve_waiting_host};
+    use holdfast_net::listen::{Bound, Listener, PortSecurity, serve_peers, serve_waiting_host};
     use holdfast_net::peer::{PeerTransport, WaitingHost};
 
     use super::PeerService;
@@ -16,7 +16,7 @@ mod real {
     /// Bound sockets in non-blocking mode, and the transport to other members.
     #[derive(Debug, Default)]
     pub struct PeerListener {
-        pub listeners: Vec<(Bound, Security)>,
+        pub listeners: Vec<(Bound, PortSecurity)>,
         pub transport: PeerTransport,
     }
 
@@ -41,7 +41,7 @@ mod real {
             tokio::join!(serving, closing);
         }
 
-        fn into_listeners(self) -> Vec<(Listener, Security)> {
+        fn into_listeners(self) -> Vec<(Listener, PortSecurity)> {
             let open = |(bound, security): (Bound, _)| {
                 (bound.open().expect("the socket is in non-blocking mode"), security)
             };
@@ -52,7 +52,7 @@ mod real {
     /// Clones share their sockets.
     impl Clone for PeerListener {
         fn clone(&self) -> PeerListener {
-            let share = |(bound, security): &(Bound, Security)| {
+            let share = |(bound, security): &(Bound, PortSecurity)| {
                 (bound.try_clone().expect("the limit of open files was checked"), security.clone())
             };
             PeerListener {

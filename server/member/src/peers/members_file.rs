@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_core::base::MemberId;
-use holdfast_core::node::Report;
+use holdfast_core::node::HostReport;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
@@ -25,8 +25,8 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 pub use self::list::read;
-use self::list::{Host, ListError};
-use self::rules::{Change, Seen, Wait};
+use self::list::{ListError, ListedHost};
+use self::rules::{MembershipChange, Seen, Wait};
 use super::join::FirstStart;
 use super::listener::PeerListener;
 use crate::config::ClusterSettings;
@@ -47,17 +47,17 @@ enum Obstacle {
     #[error("cannot list the members: {0}")]
     NoMembers(Status),
     #[error("cannot {0}: {1}")]
-    Refused(Change, Status),
+    Refused(MembershipChange, Status),
 }
 
 /// The hosts that the file had when it was last checked.
 #[derive(Default)]
-struct LastHosts(Vec<Host>);
+struct LastHosts(Vec<ListedHost>);
 
 impl LastHosts {
     /// Errors: the hosts have changed. A file that is written in place lacks some for a moment, which must neither
     /// remove their members nor create a cluster without them.
-    fn update(&mut self, hosts: &[Host]) -> Result<(), Obstacle> {
+    fn update(&mut self, hosts: &[ListedHost]) -> Result<(), Obstacle> {
         if std::mem::replace(&mut self.0, hosts.to_vec()) == hosts { Ok(()) } else { Err(Obstacle::NewFile) }
     }
 }
@@ -150,7 +150,7 @@ pub async fn reports(
     settings: &ClusterSettings,
     own: Identity,
     transport: &PeerTransport,
-) -> Vec<Report> {
+) -> Vec<HostReport> {
     // A member with data must be able to start without the file.
     let hosts = read(file, settings).unwrap_or_default();
     let seen = ask_all(hosts, &settings.name, Some(own.member_id), transport).await;
@@ -214,14 +214,14 @@ impl Reconciler {
             unreachable!("the response belongs to the request")
         };
         let unlisted = members.iter().filter(|member| !hosts.iter().any(|host| host.runs(member)));
-        let unlisted = unlisted.map(Host::of).collect();
+        let unlisted = unlisted.map(ListedHost::of).collect();
         let ask = |hosts| ask_all(hosts, &self.settings.name, None, &self.port.transport);
         let (listed, unlisted) = tokio::join!(ask(hosts), ask(unlisted));
         let own = self.core_handle.identity();
         let Some(change) = rules::next_change(own.member_id, &members, &listed, &unlisted)? else {
             return Ok(());
         };
-        if matches!(change, Change::RemoveUnlisted(_)) {
+        if matches!(change, MembershipChange::RemoveUnlisted(_)) {
             is_steady?;
         }
         match self.core_handle.call_as_root(change.request(own.wall.unix_s())).await {
@@ -234,12 +234,12 @@ impl Reconciler {
 
 /// Asks all hosts but the one with `own_name`, which counts as silent. `asker`: the member whose data this host has.
 async fn ask_all(
-    hosts: Vec<Host>,
+    hosts: Vec<ListedHost>,
     own_name: &str,
     asker: Option<MemberId>,
     transport: &PeerTransport,
 ) -> Vec<Seen> {
-    let ask = |host: Host| async move {
+    let ask = |host: ListedHost| async move {
         let mut presence = Presence::Silent(String::new());
         let mut introduction = None;
         for url in &host.urls {

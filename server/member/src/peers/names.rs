@@ -82,7 +82,7 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ReadContext, StartAction, parse};
+    use crate::config::{FlagContext, StartAction, parse};
 
     /// Returns whether `check_bootstrap` accepts these URLs.
     async fn is_accepted(listed: &str, advertised: &str) -> bool {
@@ -90,7 +90,7 @@ mod tests {
             format!("--initial-cluster=default={listed}"),
             format!("--initial-advertise-peer-urls={advertised}"),
         ];
-        let Ok(StartAction::Run(config)) = parse(&arguments, &ReadContext::EMPTY) else {
+        let Ok(StartAction::Run(config)) = parse(&arguments, &FlagContext::EMPTY) else {
             panic!("the flags are valid")
         };
         resolve_for_comparison(&config.cluster).await.check_bootstrap().is_ok()

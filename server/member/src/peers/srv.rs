@@ -12,7 +12,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_client::discovery::{self, Failure, Service, Services};
+use holdfast_client::discovery::{self, Services, SrvFailure, SrvService};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -28,7 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[non_exhaustive]
 pub enum SrvError {
     #[error("error setting up initial cluster: {0}")]
-    Refused(#[from] Mismatch),
+    Refused(#[from] SrvMismatch),
     #[error("error setting up initial cluster: not all members can be found: {0}")]
     Incomplete(#[from] Unavailable),
 }
@@ -36,7 +36,7 @@ pub enum SrvError {
 /// Why the records do not describe a cluster with this member.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Mismatch {
+pub enum SrvMismatch {
     /// The name of the domain or a record is invalid.
     #[error("{0}")]
     InvalidName(String),
@@ -105,7 +105,7 @@ async fn find(
     }
     let services = discovery::services(domain, "etcd-server", suffix)
         .await
-        .map_err(|error| Mismatch::InvalidName(error.to_string()))?;
+        .map_err(|error| SrvMismatch::InvalidName(error.to_string()))?;
     let found = urls(&services)?;
     let mut members = Vec::new();
     let mut number = 0;
@@ -113,9 +113,11 @@ async fn find(
         let addresses = resolve(&url.host, url.port).await.map_err(Unavailable::Address)?;
         let name = match own_url(&own, &addresses) {
             Some(expected) if expected.scheme != url.scheme => {
-                return Err(
-                    Mismatch::Scheme { found: Box::new(url), expected: Box::new(expected.clone()) }.into()
-                );
+                return Err(SrvMismatch::Scheme {
+                    found: Box::new(url),
+                    expected: Box::new(expected.clone()),
+                }
+                .into());
             }
             Some(_) => settings.name.clone(),
             None => {
@@ -126,7 +128,7 @@ async fn find(
         members.push((name, url));
     }
     if !members.iter().any(|(name, _)| *name == settings.name) {
-        return Err(Mismatch::NotListed(settings.name.clone()).into());
+        return Err(SrvMismatch::NotListed(settings.name.clone()).into());
     }
     Ok(members)
 }
@@ -140,12 +142,12 @@ fn own_url<'a>(own: &[(SocketAddr, &'a Url)], addresses: &[SocketAddr]) -> Optio
 /// Errors: a query failed, there are no records, or a member is in both services.
 fn urls(services: &Services) -> Result<Vec<Url>, SrvError> {
     let Services { secure, plain } = services;
-    let error = |service: &Service| {
+    let error = |service: &SrvService| {
         let (name, _) = service.name.split_once('.').unwrap_or((&service.name, ""));
         service.error().map(|why| format!("error querying DNS SRV records for {name} {why}"))
     };
     let errors: Vec<String> = [secure, plain].into_iter().filter_map(error).collect();
-    if [secure, plain].iter().any(|service| matches!(service.records, Err(Failure::Unknown(_)))) {
+    if [secure, plain].iter().any(|service| matches!(service.records, Err(SrvFailure::Unknown(_)))) {
         return Err(Unavailable::Records(errors).into());
     }
     let mut urls: Vec<Url> = Vec::new();
@@ -153,12 +155,12 @@ fn urls(services: &Services) -> Result<Vec<Url>, SrvError> {
         for record in service.records.iter().flatten() {
             let host = record.target.trim_end_matches('.');
             let url = Url::parse(&format!("{}://{host}:{}", service.scheme, record.port))
-                .map_err(Mismatch::InvalidName)?;
+                .map_err(SrvMismatch::InvalidName)?;
             let is_same = |other: &&Url| (&other.host, other.port) == (&url.host, url.port);
             match urls.iter().find(is_same) {
                 Some(other) if other.scheme != url.scheme => {
                     let address = format!("{host}:{}", record.port);
-                    return Err(Mismatch::BothServices {
+                    return Err(SrvMismatch::BothServices {
                         secure: secure.name.clone(),
                         plain: plain.name.clone(),
                         address,
@@ -170,5 +172,5 @@ fn urls(services: &Services) -> Result<Vec<Url>, SrvError> {
             }
         }
     }
-    if urls.is_empty() { Err(Mismatch::NoRecords(errors).into()) } else { Ok(urls) }
+    if urls.is_empty() { Err(SrvMismatch::NoRecords(errors).into()) } else { Ok(urls) }
 }

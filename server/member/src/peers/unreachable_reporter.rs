@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use holdfast_core::base::MemberId;
-use holdfast_net::peer::Failure;
+use holdfast_net::peer::DialFailure;
 use tracing::warn;
 
 use crate::config::Url;
@@ -24,10 +24,10 @@ impl UnreachableReporter {
 
     /// Logs that the member `from` cannot connect to this one, though this one can connect to it. This member still
     /// takes part in the cluster: the connections that it opens carry the messages in both directions.
-    pub fn report(&self, from: MemberId, failure: &Failure) {
+    pub fn report(&self, from: MemberId, failure: &DialFailure) {
         let local = format!("{:x}", self.local);
         let remote = format!("{from:x}");
-        let Failure { url, why } = failure;
+        let DialFailure { url, why } = failure;
         if self.listens_at(url) {
             return warn!(
                 "local-member-id" = local,

@@ -7,8 +7,8 @@ use thiserror::Error;
 
 use super::SYSCALL_LOG;
 use super::repair::Obstacle;
-use super::replacement::Mismatch;
-use crate::disk::data_dir::Refusal;
+use super::replacement::ReplacementMismatch;
+use crate::disk::data_dir::DirectoryRefusal;
 use crate::disk::from_etcd::NotConverted;
 use crate::disk::to_etcd::ToEtcdError;
 use crate::host::open_files::TooFewFiles;
@@ -38,7 +38,7 @@ pub enum ServeError {
     #[error("{refusal}; end the program that listens there (`ss -ltnp` names it), or change {flag}")]
     PortInUse { refusal: PortRefusal, flag: &'static str },
     #[error(transparent)]
-    Directory(#[from] Refusal),
+    Directory(#[from] DirectoryRefusal),
     #[error(transparent)]
     FromEtcd(#[from] NotConverted),
     #[error(transparent)]
@@ -53,7 +53,7 @@ pub enum ServeError {
     #[error("{refusal}; the member is not replaced automatically, because {obstacle}")]
     NotReplaced { refusal: Box<ServeError>, obstacle: Obstacle },
     #[error("`member replace` was run for {}, but {mismatch}; nothing is changed", data_dir.display())]
-    Replacement { data_dir: PathBuf, mismatch: Mismatch },
+    Replacement { data_dir: PathBuf, mismatch: ReplacementMismatch },
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(transparent)]

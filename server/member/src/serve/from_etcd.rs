@@ -2,7 +2,7 @@
 
 use super::error::ServeError;
 use crate::config::ServerConfig;
-use crate::disk::data_dir::{Refusal, Survey};
+use crate::disk::data_dir::{ChosenLog, DirectoryRefusal};
 use crate::disk::from_etcd::{EtcdDirectory, finish, rules};
 use crate::disk::to_etcd;
 use crate::host::Progress;
@@ -13,7 +13,7 @@ pub async fn convert(config: &ServerConfig, progress: &Progress) -> Result<(), S
     let wal_dir = config.storage.wal_dir.as_deref();
     to_etcd::check_start(dir)?;
     finish(dir)?;
-    let is_of_etcd = || matches!(Survey::of(dir, wal_dir), Err(Refusal::RealEtcd { .. }));
+    let is_of_etcd = || matches!(ChosenLog::of(dir, wal_dir), Err(DirectoryRefusal::RealEtcd { .. }));
     if !config.storage.from_etcd || !is_of_etcd() {
         return Ok(());
     }

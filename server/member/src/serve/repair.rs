@@ -11,7 +11,7 @@ use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::Remains;
 use holdfast_core::wal::Identity;
-use holdfast_net::listen::{Options, StandIn};
+use holdfast_net::listen::{SocketOptions, StandIn};
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::warn;
@@ -21,7 +21,7 @@ use super::error::ServeError;
 use crate::config::ServerConfig;
 use crate::disk::RealDisk;
 use crate::disk::data_dir::repairs::RepairLimit;
-use crate::disk::data_dir::{Cause, DataDir, Refusal};
+use crate::disk::data_dir::{Cause, DataDir, DirectoryRefusal};
 use crate::disk::durable::FlushMethod;
 use crate::host::open_files::ConnectionLimits;
 use crate::http::ports::{Port, PortOptions, response, serve_all};
@@ -77,7 +77,7 @@ impl<'a> Repair<'a> {
                 damage::is_damage(error, &disk, &config.memory.fit_log(Limits::default()))
             }
             // The disk of a `--wal-dir` may not be mounted.
-            ServeError::Directory(Refusal::MissingLog { .. }) => !directory.has_wal_dir(),
+            ServeError::Directory(DirectoryRefusal::MissingLog { .. }) => !directory.has_wal_dir(),
             _ => false,
         };
         if !is_damage {
@@ -143,7 +143,7 @@ pub async fn stand_in(
         plain: Arc::new(move |request| Box::pin(ready(response(respond(request.uri().path(), reason))))),
     };
     let serve = |ports: &[Port], acceptor, connection_limit| {
-        let options = Options { connection_limit, ..Options::default() };
+        let options = SocketOptions { connection_limit, ..SocketOptions::default() };
         serve_all(ports, || service.clone(), &PortOptions { options, acceptor, threads: 1 }, &closed)
     };
 

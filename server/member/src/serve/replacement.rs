@@ -10,11 +10,11 @@ use tracing::{info, warn};
 
 use super::error::ServeError;
 use crate::config::{ClusterSettings, ClusterState, Discovery, ServerConfig};
-use crate::disk::data_dir::{Cause, DataDir, Survey};
+use crate::disk::data_dir::{Cause, ChosenLog, DataDir};
 
 /// Why the recorded replacement is not carried out.
 #[derive(Debug, Error)]
-pub enum Mismatch {
+pub enum ReplacementMismatch {
     #[error("its file `replacement` cannot be read: {0}")]
     Unreadable(io::Error),
     #[error("its file `replacement` is for the member {0:?}, which has another name and other peer URLs")]
@@ -33,7 +33,7 @@ pub fn prepare(config: &ServerConfig) -> Result<Cow<'_, ServerConfig>, ServeErro
     if config.cluster.force_new_cluster {
         return Ok(Cow::Borrowed(config));
     }
-    let recorded = Replacement::read(dir).map_err(|error| refuse(Mismatch::Unreadable(error)))?;
+    let recorded = Replacement::read(dir).map_err(|error| refuse(ReplacementMismatch::Unreadable(error)))?;
     let Some(replacement @ Replacement { new_id: Some(new_id), .. }) = recorded else {
         return Ok(Cow::Borrowed(config));
     };
@@ -42,12 +42,12 @@ pub fn prepare(config: &ServerConfig) -> Result<Cow<'_, ServerConfig>, ServeErro
     let owners = replacement::owners(&directory.member, &directory.wal);
     if owners.iter().all(|owner| owner.member_id.0 != new_id) {
         if !is_for(&replacement, &config.cluster) {
-            return Err(refuse(Mismatch::OtherMember(replacement.name)));
+            return Err(refuse(ReplacementMismatch::OtherMember(replacement.name)));
         }
-        replacement.check_owners(&owners).map_err(|files| refuse(Mismatch::Files(files)))?;
+        replacement.check_owners(&owners).map_err(|files| refuse(ReplacementMismatch::Files(files)))?;
 
         info!("local-member-id" = format!("{new_id:x}"), "this member replaces a removed one");
-        let is_empty = Survey::of(dir, wal_dir).is_ok_and(|survey| survey.newest_segment.is_none());
+        let is_empty = ChosenLog::of(dir, wal_dir).is_ok_and(|survey| survey.newest_segment.is_none());
         if !is_empty {
             directory.set_aside_for(Cause::Replacement)?;
             // The link to the log must exist again, because a start needs no `--wal-dir`.

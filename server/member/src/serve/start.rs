@@ -27,7 +27,7 @@ use crate::journal::{self, JournalWriter};
 use crate::logs::announce::announce;
 use crate::member::boot::{self, StartError, Stored};
 use crate::member::clock::HostClock;
-use crate::member::run::{Host, Member, start_from};
+use crate::member::run::{Host, StartedMember, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::ports::Secured;
 
@@ -55,7 +55,7 @@ struct Accepted {
 /// A member that runs.
 pub(super) struct Started<'d> {
     pub directory: &'d DataDir,
-    pub member: Member,
+    pub member: StartedMember,
     pub journal: Journal,
     pub expiries: Expiries,
 }

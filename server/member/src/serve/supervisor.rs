@@ -8,9 +8,9 @@ use super::error::ServeError;
 use super::majority;
 use crate::config::ServerConfig;
 use crate::host::Progress;
-use crate::host::supervisor::{self, Ending, Signals};
+use crate::host::supervisor::{self, Ending, StopSignals};
 use crate::logs;
-use crate::member::run::Member;
+use crate::member::run::StartedMember;
 
 /// The program that starts and stops a member. The methods with `on_` are called in this order, until the member ends.
 pub(crate) trait Supervisor {
@@ -24,10 +24,10 @@ pub(crate) trait Supervisor {
     fn on_reading(&mut self) {}
 
     /// The workers of the member run.
-    fn on_started(&mut self, member: &Member);
+    fn on_started(&mut self, member: &StartedMember);
 
     /// The member serves clients.
-    fn on_ready(&mut self, config: &ServerConfig, member: &Member);
+    fn on_ready(&mut self, config: &ServerConfig, member: &StartedMember);
 
     /// The member shuts down, because `next_stop` has returned.
     fn on_stopping(&mut self) {}
@@ -35,7 +35,7 @@ pub(crate) trait Supervisor {
 
 /// A process that is one member. Signals stop it, and it reports to the service manager.
 pub(super) struct Process {
-    signals: Signals,
+    signals: StopSignals,
     /// Extends the time limit of the start until it is dropped.
     start_limit: Option<mpsc::Sender<()>>,
     reports: Vec<JoinHandle<()>>,
@@ -43,7 +43,7 @@ pub(super) struct Process {
 
 impl Process {
     pub fn new(progress: &Progress) -> Result<Process, ServeError> {
-        let signals = Signals::catch().map_err(ServeError::Signals)?;
+        let signals = StopSignals::catch().map_err(ServeError::Signals)?;
         let start_limit = supervisor::extend_start(progress.clone());
         Ok(Process { signals, start_limit, reports: Vec::new() })
     }
@@ -60,11 +60,11 @@ impl Supervisor for Process {
         self.signals.exit_immediately(true);
     }
 
-    fn on_started(&mut self, _: &Member) {
+    fn on_started(&mut self, _: &StartedMember) {
         self.signals.exit_immediately(false);
     }
 
-    fn on_ready(&mut self, config: &ServerConfig, member: &Member) {
+    fn on_ready(&mut self, config: &ServerConfig, member: &StartedMember) {
         logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
         self.start_limit = None;
         supervisor::notify_ready();

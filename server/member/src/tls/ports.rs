@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_api::tls::{Acceptor, Connector, PortRole, Settings};
+use holdfast_api::tls::{Acceptor, PortRole, TlsDialer, TlsSettings};
 use holdfast_net::peer::PeerTransport;
 use tracing::info;
 
 use crate::config::url::Scheme;
-use crate::config::{ListenUrls, Security, Url};
+use crate::config::{ListenUrls, TlsFlags, Url};
 use crate::tls::self_signed::{self, GenerateError};
 
 pub mod expiry;
@@ -38,7 +38,7 @@ pub enum TlsError {
 
 impl Secured {
     /// Reads all files that the flags name.
-    pub fn read(security: &Security, listen: &ListenUrls) -> Result<Secured, TlsError> {
+    pub fn read(security: &TlsFlags, listen: &ListenUrls) -> Result<Secured, TlsError> {
         let mut secured =
             Secured { clients: None, metrics: None, peers: None, transport: PeerTransport::default() };
         if !security.client_auto {
@@ -56,27 +56,28 @@ impl Secured {
     /// and cipher suites apply to these ports.
     pub(crate) fn complete(
         &mut self,
-        security: &Security,
+        security: &TlsFlags,
         listen: &ListenUrls,
         data_dir: &Path,
     ) -> Result<Expiries, TlsError> {
-        let Security { client, peer, client_auto, peer_auto, self_signed_years } = security;
-        let create_settings = |tls: &Settings, name: &str, urls: &[Url]| -> Result<Settings, TlsError> {
-            let directory = data_dir.join("fixtures").join(name);
-            let hosts = urls.iter().filter(|url| !url.scheme.is_socket_file());
-            let hosts: Vec<String> = hosts.map(|url| url.host.clone()).collect();
-            let (cert_file, key_file) = self_signed::create(&directory, &hosts, *self_signed_years)?;
-            let text = |path: &Path| path.to_string_lossy().into_owned();
-            Ok(Settings {
-                cert_file: text(&cert_file),
-                key_file: text(&key_file),
-                cipher_suites: tls.cipher_suites.clone(),
-                version_min: tls.version_min,
-                version_max: tls.version_max,
-                is_self_signed: true,
-                ..Settings::default()
-            })
-        };
+        let TlsFlags { client, peer, client_auto, peer_auto, self_signed_years } = security;
+        let create_settings =
+            |tls: &TlsSettings, name: &str, urls: &[Url]| -> Result<TlsSettings, TlsError> {
+                let directory = data_dir.join("fixtures").join(name);
+                let hosts = urls.iter().filter(|url| !url.scheme.is_socket_file());
+                let hosts: Vec<String> = hosts.map(|url| url.host.clone()).collect();
+                let (cert_file, key_file) = self_signed::create(&directory, &hosts, *self_signed_years)?;
+                let text = |path: &Path| path.to_string_lossy().into_owned();
+                Ok(TlsSettings {
+                    cert_file: text(&cert_file),
+                    key_file: text(&key_file),
+                    cipher_suites: tls.cipher_suites.clone(),
+                    version_min: tls.version_min,
+                    version_max: tls.version_max,
+                    is_self_signed: true,
+                    ..TlsSettings::default()
+                })
+            };
         let mut client = client.clone();
         let mut peer = peer.clone();
         if *client_auto {
@@ -96,7 +97,7 @@ impl Secured {
         Ok(expiries)
     }
 
-    fn set_client(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {
+    fn set_client(&mut self, listen: &ListenUrls, tls: &TlsSettings) -> Result<(), TlsError> {
         let urls = listen.all_client_urls();
         self.clients = acceptor(tls, PortRole::Clients, &urls)?;
         self.metrics = acceptor(tls, PortRole::Metrics, &listen.metrics_urls)?;
@@ -106,9 +107,9 @@ impl Secured {
         Ok(())
     }
 
-    fn set_peer(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {
+    fn set_peer(&mut self, listen: &ListenUrls, tls: &TlsSettings) -> Result<(), TlsError> {
         self.peers = acceptor(tls, PortRole::Peers, &listen.peer_urls)?;
-        self.transport = PeerTransport::secure(Connector::new(tls.clone())?);
+        self.transport = PeerTransport::secure(TlsDialer::new(tls.clone())?);
         if tls.has_certificate() {
             info!("tls-info" = %tls, "cipher-suites" = ?tls.cipher_suites, "starting with peer TLS");
         }
@@ -117,7 +118,7 @@ impl Secured {
 }
 
 /// Creates the acceptor for the ports of one kind; `None` if none of their URLs uses TLS.
-fn acceptor(tls: &Settings, role: PortRole, urls: &[Url]) -> Result<Option<Arc<Acceptor>>, TlsError> {
+fn acceptor(tls: &TlsSettings, role: PortRole, urls: &[Url]) -> Result<Option<Arc<Acceptor>>, TlsError> {
     let is_needed = urls.iter().any(|url| matches!(url.scheme, Scheme::Https | Scheme::Unixs));
     is_needed.then(|| Acceptor::new(tls.clone(), role).map(Arc::new)).transpose().map_err(TlsError::File)
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use holdfast_api::proto::etcdserverpb as pb;
 use prost::Message as _;
 
-use super::caller::Caller;
+use super::caller::CallerMetadata;
 
 const TTL: Duration = Duration::from_secs(1);
 const ENTRIES_MAX: usize = 2048;
@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 64 << 20;
 /// The key of an entry. It includes the caller, because permissions differ between callers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct CacheKey {
-    pub caller: Caller,
+    pub caller: CallerMetadata,
     pub request: pb::RangeRequest,
 }
 
@@ -101,7 +101,7 @@ mod tests {
 
     fn cache_key(key: &'static str, range_end: &'static str) -> CacheKey {
         let request = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-        CacheKey { caller: Caller::default(), request }
+        CacheKey { caller: CallerMetadata::default(), request }
     }
 
     fn respond(revision: i64) -> pb::RangeResponse {
@@ -125,7 +125,7 @@ mod tests {
         cache.add(cache_key("a", "c"), respond(6), now);
         assert_eq!((cache.count(), cache.bytes), (0, 0));
         let with_token = CacheKey {
-            caller: Caller { token: Some("t".into()), ..Caller::default() },
+            caller: CallerMetadata { token: Some("t".into()), ..CallerMetadata::default() },
             ..cache_key("a", "")
         };
         cache.add(cache_key("a", ""), respond(7), now);

@@ -8,16 +8,16 @@ use tonic::{Request, Response, Status};
 
 /// Metadata that is passed on to the cluster. Clients with different values share nothing but connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Caller {
+pub struct CallerMetadata {
     pub token: Option<Arc<str>>,
     pub requires_leader: bool,
 }
 
-impl Caller {
-    pub fn of(metadata: &MetadataMap) -> Caller {
+impl CallerMetadata {
+    pub fn of(metadata: &MetadataMap) -> CallerMetadata {
         let field = |name| metadata.get(name).and_then(|value| value.to_str().ok());
         let token = field("token").or_else(|| field("authorization")).map(Arc::from);
-        Caller { token, requires_leader: field("hasleader") == Some("true") }
+        CallerMetadata { token, requires_leader: field("hasleader") == Some("true") }
     }
 
     /// Returns a client that sends requests with this caller's metadata.
@@ -27,9 +27,9 @@ impl Caller {
 }
 
 /// Splits a request into its caller, a client for that caller, and the message.
-pub fn split_request<T>(client: &Client, request: Request<T>) -> (Caller, Client, T) {
+pub fn split_request<T>(client: &Client, request: Request<T>) -> (CallerMetadata, Client, T) {
     let (metadata, _, message) = request.into_parts();
-    let caller = Caller::of(&metadata);
+    let caller = CallerMetadata::of(&metadata);
     let client = caller.client(client);
     (caller, client, message)
 }

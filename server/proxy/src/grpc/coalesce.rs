@@ -6,7 +6,7 @@
 //! client reads too slowly, the watcher leaves its feed and is attached again later, if necessary to a feed of its own.
 //! Feeds that have caught up with each other are merged.
 //!
-//! This module uses neither sockets nor tasks: it returns `Effect`s, to be performed in order.
+//! This module uses neither sockets nor tasks: it returns `FeedEffect`s, to be performed in order.
 //! Source: etcd 3.7.4 server/proxy/grpcproxy (`watch_broadcast.go`, `watcher.go`). There, watchers depend on the
 //! revision in the header, and slow ones lose their stream.
 
@@ -24,9 +24,9 @@ use holdfast_client::watch::WatchUpdate;
 use holdfast_core::boundary::{Event, EventKind};
 use pb::watch_create_request::FilterType;
 
-use self::batch::Batch;
+use self::batch::EventBatch;
 use self::feeds::Feed;
-use super::caller::Caller;
+use super::caller::CallerMetadata;
 
 /// Limit for the unread bytes of a client. Above it, the client's watchers leave their feeds.
 const UNREAD_BYTES_MAX: u64 = 1 << 20;
@@ -40,14 +40,14 @@ pub type FeedId = u64;
 /// A range that is watched, and the caller on whose behalf.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Topic {
-    pub caller: Caller,
+    pub caller: CallerMetadata,
     pub key: Bytes,
     pub range_end: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 /// An operation that the caller must perform.
-pub enum Effect {
+pub enum FeedEffect {
     /// Open a watch of a topic from a revision on, with previous values and progress notifications.
     Open {
         feed: FeedId,
@@ -138,10 +138,10 @@ impl Coalescer {
     pub fn create(
         &mut self,
         stream: StreamId,
-        caller: Caller,
+        caller: CallerMetadata,
         create: pb::WatchCreateRequest,
         range_check: RangeCheck,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<FeedEffect>,
     ) {
         let Some(client) = self.streams.get_mut(&stream) else { return };
         let is_used = create.watch_id != 0 && client.watchers.contains_key(&create.watch_id);
@@ -175,7 +175,7 @@ impl Coalescer {
     }
 
     /// Cancels a watcher. There is no response if the id is unknown.
-    pub fn cancel(&mut self, stream: StreamId, id: i64, effects: &mut Vec<Effect>) {
+    pub fn cancel(&mut self, stream: StreamId, id: i64, effects: &mut Vec<FeedEffect>) {
         if self.remove((stream, id), effects) {
             let header = Some(self.latest);
             let canceled = pb::WatchResponse { header, watch_id: id, canceled: true, ..Default::default() };
@@ -189,7 +189,7 @@ impl Coalescer {
         &mut self,
         stream: StreamId,
         header: pb::ResponseHeader,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<FeedEffect>,
     ) {
         self.observe(header);
         let Some(client) = self.streams.get(&stream).filter(|client| !client.watchers.is_empty()) else {
@@ -197,13 +197,13 @@ impl Coalescer {
         };
         let lagging_feeds = client.watchers.values().filter(|watcher| watcher.next <= header.revision);
         let lagging_feeds: BTreeSet<FeedId> = lagging_feeds.filter_map(|watcher| watcher.feed).collect();
-        effects.extend(lagging_feeds.into_iter().map(Effect::RequestProgress));
+        effects.extend(lagging_feeds.into_iter().map(FeedEffect::RequestProgress));
         self.progress_requests.insert(stream, header);
         self.send_requested_progress(stream, effects);
     }
 
     /// Records that a client has read this many bytes.
-    pub fn read(&mut self, stream: StreamId, bytes: u64, effects: &mut Vec<Effect>) {
+    pub fn read(&mut self, stream: StreamId, bytes: u64, effects: &mut Vec<FeedEffect>) {
         let Some(client) = self.streams.get_mut(&stream) else { return };
         client.unread_bytes =
             client.unread_bytes.checked_sub(bytes).expect("a client reads only bytes that were sent");
@@ -217,7 +217,7 @@ impl Coalescer {
     }
 
     /// Removes a client's stream and its watchers.
-    pub fn remove_stream(&mut self, stream: StreamId, effects: &mut Vec<Effect>) {
+    pub fn remove_stream(&mut self, stream: StreamId, effects: &mut Vec<FeedEffect>) {
         let Some(client) = self.streams.get(&stream) else { return };
         for id in client.watchers.keys().copied().collect::<Vec<_>>() {
             self.remove((stream, id), effects);
@@ -227,7 +227,7 @@ impl Coalescer {
     }
 
     /// Handles a response for a feed. Responses for closed feeds are ignored.
-    pub fn on_response(&mut self, id: FeedId, update: WatchUpdate, effects: &mut Vec<Effect>) {
+    pub fn on_response(&mut self, id: FeedId, update: WatchUpdate, effects: &mut Vec<FeedEffect>) {
         if !self.feeds.contains_key(&id) {
             return;
         }
@@ -240,7 +240,7 @@ impl Coalescer {
             return self.on_compaction(id, update.compact_revision, effects);
         }
         match update.events.last().map(|event| event.kv.mod_revision) {
-            Some(last) => self.deliver_events(id, header, Batch::new(update.events), last, effects),
+            Some(last) => self.deliver_events(id, header, EventBatch::new(update.events), last, effects),
             None => self.on_progress(id, header, effects),
         }
         self.merge(id, effects);
@@ -254,9 +254,9 @@ impl Coalescer {
         &mut self,
         id: FeedId,
         header: pb::ResponseHeader,
-        mut batch: Batch,
+        mut batch: EventBatch,
         last: i64,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<FeedEffect>,
     ) {
         let keys = self.feed(id).advance(last + 1, header.revision == last);
         self.counts.events_shared += keys.len().saturating_sub(1) as u64;
@@ -277,7 +277,7 @@ impl Coalescer {
     }
 
     /// Handles a progress notification: all events up to the header's revision have been delivered.
-    fn on_progress(&mut self, id: FeedId, header: pb::ResponseHeader, effects: &mut Vec<Effect>) {
+    fn on_progress(&mut self, id: FeedId, header: pb::ResponseHeader, effects: &mut Vec<FeedEffect>) {
         let next = header.revision + 1;
         for key in self.feed(id).advance(next, true) {
             let watcher = self.watcher(key);
@@ -296,7 +296,7 @@ impl Coalescer {
 
     /// Handles the end of a feed whose next events have been compacted. Watchers that do not need these events are
     /// attached to another feed.
-    fn on_compaction(&mut self, id: FeedId, compact_revision: i64, effects: &mut Vec<Effect>) {
+    fn on_compaction(&mut self, id: FeedId, compact_revision: i64, effects: &mut Vec<FeedEffect>) {
         for key in self.end_feed(id, effects) {
             if self.watcher(key).next >= compact_revision {
                 self.attach(key, effects);
@@ -315,17 +315,17 @@ impl Coalescer {
     }
 
     /// Handles a feed that the cluster refuses, because there is no leader or the token is invalid.
-    fn on_refusal(&mut self, id: FeedId, why: &str, effects: &mut Vec<Effect>) {
+    fn on_refusal(&mut self, id: FeedId, why: &str, effects: &mut Vec<FeedEffect>) {
         let streams: BTreeSet<StreamId> =
             self.end_feed(id, effects).into_iter().map(|(stream, _)| stream).collect();
         for stream in streams {
-            effects.push(Effect::End { stream, why: why.to_owned() });
+            effects.push(FeedEffect::End { stream, why: why.to_owned() });
             self.remove_stream(stream, effects);
         }
     }
 
     /// Sends the requested progress notification if all watchers of the client have reached the revision.
-    fn send_requested_progress(&mut self, stream: StreamId, effects: &mut Vec<Effect>) {
+    fn send_requested_progress(&mut self, stream: StreamId, effects: &mut Vec<FeedEffect>) {
         let Some(header) = self.progress_requests.get(&stream).copied() else { return };
         let latest = self.latest.revision;
         // Watchers that wait for a future revision prevent the notification, as in a member.
@@ -337,10 +337,10 @@ impl Coalescer {
         }
     }
 
-    fn send(&mut self, stream: StreamId, response: pb::WatchResponse, effects: &mut Vec<Effect>) {
+    fn send(&mut self, stream: StreamId, response: pb::WatchResponse, effects: &mut Vec<FeedEffect>) {
         let client = self.streams.get_mut(&stream).expect("the stream exists");
         client.unread_bytes += unread_bytes(&response);
-        effects.push(Effect::Send { stream, response });
+        effects.push(FeedEffect::Send { stream, response });
     }
 
     /// Records the header if its revision is the highest.

@@ -5,18 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::tls::{Acceptor, PortRole, Settings};
+use holdfast_api::tls::{Acceptor, PortRole, TlsSettings};
 use holdfast_client::{Client, Config, discovery};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit, bad_connection};
 use holdfast_member::config::Url;
 use holdfast_member::config::{LogLevel, LogSettings, PING_INTERVAL_MIN};
-use holdfast_member::host::supervisor::{Signals, notify_ready};
+use holdfast_member::host::supervisor::{StopSignals, notify_ready};
 use holdfast_member::http::grpc_count::CountCalls;
 use holdfast_member::http::ports::{Port, PortOptions, serve_all, thread_count};
 use holdfast_member::logs;
-use holdfast_net::listen::{self, GrpcServices, Options, PlainHttp};
+use holdfast_net::listen::{self, GrpcServices, PlainHttp, SocketOptions};
 use tokio::sync::watch;
 use tower_layer::Layer as _;
 use tracing::{info, warn};
@@ -85,7 +85,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
         )));
     }
     let mut signals =
-        Signals::catch().map_err(|error| Exit::error(format!("cannot catch signals: {error}")))?;
+        StopSignals::catch().map_err(|error| Exit::error(format!("cannot catch signals: {error}")))?;
     info!(address, "listening for gRPC proxy client requests");
 
     let client = Client::connect(cluster(parsed).await?).await.map_err(bad_connection)?;
@@ -133,12 +133,12 @@ fn bind(url: &str) -> Result<Port, Exit> {
     Port::bind(&url, false).map_err(|refusal| Exit::error(refusal.to_string()))
 }
 
-fn options(parsed: &ParsedArgs) -> Options {
-    let defaults = Options::default();
+fn options(parsed: &ParsedArgs) -> SocketOptions {
+    let defaults = SocketOptions::default();
     // Unlike in a member, 0 resets only the flag that has it.
     let or_default =
         |flag, default| Some(parsed.get(flag)).filter(|time: &Duration| !time.is_zero()).unwrap_or(default);
-    Options {
+    SocketOptions {
         streams_max: u32::try_from(parsed.get(flags::MAX_CONCURRENT_STREAMS)).unwrap_or(u32::MAX),
         keepalive_interval: or_default(flags::GRPC_KEEPALIVE_INTERVAL, defaults.keepalive_interval)
             .max(PING_INTERVAL_MIN),
@@ -185,7 +185,7 @@ async fn endpoints(parsed: &ParsedArgs) -> Result<Vec<String>, Exit> {
 /// Returns the settings of a client for this proxy itself; `None` without an advertised URL.
 fn own_client_config(
     parsed: &ParsedArgs,
-    server_settings: Option<&Settings>,
+    server_settings: Option<&TlsSettings>,
 ) -> Result<Option<Config>, Exit> {
     let advertised = parsed.get(flags::ADVERTISE_CLIENT_URL);
     if advertised.is_empty() {

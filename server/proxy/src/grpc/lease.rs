@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::caller::{Caller, respond, split_request, status};
+use super::caller::{CallerMetadata, respond, split_request, status};
 use super::namespace::Namespace;
 
 /// Pause before a broken stream is opened again.
@@ -33,7 +33,7 @@ type RenewRequest = (i64, oneshot::Sender<RenewResult>);
 pub struct ProxyLeaseService {
     client: Client,
     namespace: Namespace,
-    renewal_streams: Arc<Mutex<HashMap<Caller, Weak<RenewalStream>>>>,
+    renewal_streams: Arc<Mutex<HashMap<CallerMetadata, Weak<RenewalStream>>>>,
     /// Runtime for the streams to the cluster.
     runtime: Handle,
 }
@@ -65,7 +65,7 @@ impl ProxyLeaseService {
         ProxyLeaseService { client, namespace, renewal_streams: Arc::default(), runtime: Handle::current() }
     }
 
-    fn renewal_stream(&self, caller: Caller) -> Arc<RenewalStream> {
+    fn renewal_stream(&self, caller: CallerMetadata) -> Arc<RenewalStream> {
         let mut renewal_streams = self.renewal_streams.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(renewal_stream) = renewal_streams.get(&caller).and_then(Weak::upgrade) {
             return renewal_stream;
@@ -104,7 +104,7 @@ impl pb::lease_server::Lease for ProxyLeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, _, requests) = request.into_parts();
-        let renewal_stream = self.renewal_stream(Caller::of(&metadata));
+        let renewal_stream = self.renewal_stream(CallerMetadata::of(&metadata));
         let responses = requests.map(move |request| {
             let renewal_stream = Arc::clone(&renewal_stream);
             async move { renewal_stream.renew(request?.id).await }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_api::tls::{Names, Settings, files};
+use holdfast_api::tls::{CertificateNames, TlsSettings, files};
 use holdfast_client::tls::{self, Flags};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::exit::Exit;
@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::flags;
 
 /// TLS settings for clients; `None` without TLS. Reads no files, except for the certificates that `--auto-tls` creates.
-pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
+pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<TlsSettings>, Exit> {
     let suites = parsed
         .get(flags::LISTEN_CIPHER_SUITES)
         .into_iter()
@@ -29,14 +29,14 @@ pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
     if is_auto && years == 0 {
         return Err(Exit::error("selfSignedCertValidity is invalid,it should be greater than 0"));
     }
-    let mut settings = Settings {
+    let mut settings = TlsSettings {
         cert_file: parsed.get(flags::CERT_FILE),
         key_file: parsed.get(flags::KEY_FILE),
         trusted_ca_file: parsed.get(flags::TRUSTED_CA_FILE),
         crl_file: parsed.get(flags::CLIENT_CRL_FILE),
         version_min,
         version_max,
-        ..Settings::default()
+        ..TlsSettings::default()
     };
     let has_files = settings.has_certificate() || !settings.trusted_ca_file.is_empty();
     if !has_files && !is_auto {
@@ -60,7 +60,7 @@ pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
 }
 
 /// TLS settings for the connection to the cluster.
-pub fn client_config(parsed: &ParsedArgs) -> Result<Option<Arc<tls::Config>>, Exit> {
+pub fn client_config(parsed: &ParsedArgs) -> Result<Option<Arc<tls::ClientTls>>, Exit> {
     let flags = Flags {
         cert: parsed.get(flags::CERT),
         key: parsed.get(flags::KEY),
@@ -76,7 +76,7 @@ pub fn client_config(parsed: &ParsedArgs) -> Result<Option<Arc<tls::Config>>, Ex
              certificates. This option should be enabled only for testing purposes."
         );
     }
-    Ok(tls::Config::new(&flags).map_err(Exit::error)?.map(Arc::new))
+    Ok(tls::ClientTls::new(&flags).map_err(Exit::error)?.map(Arc::new))
 }
 
 /// Refuses a certificate with a common name: the cluster would treat all clients as the user of that name.
@@ -84,7 +84,7 @@ fn check_anonymous(cert_file: &str) -> Result<(), Exit> {
     if cert_file.is_empty() {
         return Ok(());
     }
-    let names = Names::of(&files::certificates(cert_file).map_err(Exit::error)?[0]);
+    let names = CertificateNames::of(&files::certificates(cert_file).map_err(Exit::error)?[0]);
     match names
         .ok_or_else(|| Exit::error(format!("{cert_file}: its names cannot be read")))?
         .common_name
@@ -96,7 +96,7 @@ fn check_anonymous(cert_file: &str) -> Result<(), Exit> {
 }
 
 /// TLS settings for connections to this proxy itself.
-pub fn own_tls(server_settings: Option<&Settings>) -> Result<Option<Arc<tls::Config>>, Exit> {
+pub fn own_tls(server_settings: Option<&TlsSettings>) -> Result<Option<Arc<tls::ClientTls>>, Exit> {
     let Some(settings) = server_settings else { return Ok(None) };
     let cacert = match settings.trusted_ca_file.as_str() {
         "" => &settings.cert_file,
@@ -109,5 +109,5 @@ pub fn own_tls(server_settings: Option<&Settings>) -> Result<Option<Arc<tls::Con
         insecure_skip_verify: settings.is_self_signed,
         ..Flags::default()
     };
-    Ok(tls::Config::new(&flags).map_err(Exit::error)?.map(Arc::new))
+    Ok(tls::ClientTls::new(&flags).map_err(Exit::error)?.map(Arc::new))
 }

@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::caller::{Caller, refusal, status};
-use super::coalesce::{Coalescer, Effect, FeedId, RangeCheck, StreamId, Topic, unread_bytes};
+use super::caller::{CallerMetadata, refusal, status};
+use super::coalesce::{Coalescer, FeedEffect, FeedId, RangeCheck, StreamId, Topic, unread_bytes};
 use super::metrics::ProxyMetrics;
 use super::namespace::Namespace;
 
@@ -32,7 +32,7 @@ type WatchResult = Result<pb::WatchResponse, Status>;
 /// An action of a client. The queue needs no limit, because each action waits for a response or follows one.
 enum ClientAction {
     Open(mpsc::UnboundedSender<WatchResult>),
-    Create { caller: Caller, create: pb::WatchCreateRequest, range_check: RangeCheck },
+    Create { caller: CallerMetadata, create: pb::WatchCreateRequest, range_check: RangeCheck },
     Cancel(i64),
     RequestProgress(pb::ResponseHeader),
     Read(u64),
@@ -73,7 +73,7 @@ impl pb::watch_server::Watch for ProxyWatchService {
         let (metadata, _, requests) = request.into_parts();
         let stream = self.streams_created.fetch_add(1, Ordering::Relaxed);
         let (sender, responses) = mpsc::unbounded_channel();
-        let caller = Caller::of(&metadata);
+        let caller = CallerMetadata::of(&metadata);
         let reader = Reader {
             client: caller.client(&self.client),
             caller,
@@ -132,7 +132,7 @@ impl Drop for ResponseStream {
 /// Handles the requests of one client.
 struct Reader {
     client: Client,
-    caller: Caller,
+    caller: CallerMetadata,
     namespace: Namespace,
     stream: StreamId,
     actions: ActionSender,
@@ -242,7 +242,7 @@ impl Hub {
         }
     }
 
-    fn apply_action(&mut self, stream: StreamId, action: ClientAction, effects: &mut Vec<Effect>) {
+    fn apply_action(&mut self, stream: StreamId, action: ClientAction, effects: &mut Vec<FeedEffect>) {
         match action {
             ClientAction::Open(sender) => {
                 self.clients.insert(stream, sender);
@@ -261,13 +261,13 @@ impl Hub {
         }
     }
 
-    fn perform(&mut self, effect: Effect) {
+    fn perform(&mut self, effect: FeedEffect) {
         match effect {
-            Effect::Open { feed, topic, start_revision } => self.feeds.open(feed, &topic, start_revision),
-            Effect::RequestProgress(feed) => self.feeds.request_progress(feed),
-            Effect::Close(feed) => self.feeds.close(feed),
-            Effect::Send { stream, response } => self.send(stream, Ok(response)),
-            Effect::End { stream, why } => self.send(stream, Err(Status::unavailable(why))),
+            FeedEffect::Open { feed, topic, start_revision } => self.feeds.open(feed, &topic, start_revision),
+            FeedEffect::RequestProgress(feed) => self.feeds.request_progress(feed),
+            FeedEffect::Close(feed) => self.feeds.close(feed),
+            FeedEffect::Send { stream, response } => self.send(stream, Ok(response)),
+            FeedEffect::End { stream, why } => self.send(stream, Err(Status::unavailable(why))),
         }
     }
 

@@ -6,8 +6,8 @@ use std::{fmt, thread};
 
 use holdfast_api::clock::time_text;
 use holdfast_archive::catalog::{Catalog, Generation};
-use holdfast_archive::link::Moment;
-use holdfast_archive::objects::{Fault, Objects, ReadError};
+use holdfast_archive::link::ArchivedMoment;
+use holdfast_archive::objects::{ObjectFault, ObjectReadError, Objects};
 use holdfast_archive::spans::Spans;
 use holdfast_ctl::archive::Archive;
 use holdfast_ctl::archive::moment::read_catalog;
@@ -29,7 +29,7 @@ struct GenerationStatus {
     /// When a base has last passed its check.
     checked: Option<String>,
     /// Each has its kind, and its two ends.
-    periods: Vec<(&'static str, Moment, Moment)>,
+    periods: Vec<(&'static str, ArchivedMoment, ArchivedMoment)>,
     /// The first and the last time of each jump of the clock.
     ambiguous_times: Vec<[String; 2]>,
     problems: Vec<String>,
@@ -69,7 +69,7 @@ impl Status {
     fn read(
         archive: &Archive,
         generations: &[Generation],
-        read_spans: fn(&dyn Objects, &Generation) -> Result<Spans, ReadError>,
+        read_spans: fn(&dyn Objects, &Generation) -> Result<Spans, ObjectReadError>,
     ) -> Result<Status, Exit> {
         let mut reports = Vec::new();
         for generation in generations {
@@ -82,7 +82,7 @@ impl Status {
             {
                 spans
                     .damage
-                    .retain(|damage| damage.fault == Fault::Altered || !later.is_given_up(damage.name));
+                    .retain(|damage| damage.fault == ObjectFault::Altered || !later.is_given_up(damage.name));
             }
             reports.push(GenerationStatus::new(generation, &spans));
         }
@@ -141,7 +141,7 @@ impl GenerationStatus {
     }
 
     fn json(&self) -> Value {
-        let moment = |moment: &Moment| json!({ "time": moment.time(), "revision": moment.revision });
+        let moment = |moment: &ArchivedMoment| json!({ "time": moment.time(), "revision": moment.revision });
         let periods = self
             .periods
             .iter()

@@ -12,7 +12,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
-use holdfast_member::disk::data_dir::{DataDir, Refusal};
+use holdfast_member::disk::data_dir::{DataDir, DirectoryRefusal};
 
 /// Storage version of this program's data directories: major and minor.
 const STORAGE_VERSION: (u32, u32) = (3, 7);
@@ -117,7 +117,7 @@ enum DirectoryError {
     #[error("{0} is a data directory of etcd; use etcdutl")]
     OfEtcd(String),
     #[error(transparent)]
-    Refused(Refusal),
+    Refused(DirectoryRefusal),
 }
 
 /// Checks that the directory belongs to this program, and is not in use.
@@ -126,7 +126,7 @@ fn check_directory(path: &str) -> Result<(), DirectoryError> {
     fs::metadata(&member).map_err(|error| DirectoryError::Missing { member, error })?;
     match DataDir::open(path.as_ref(), None) {
         Ok(_) => Ok(()),
-        Err(Refusal::RealEtcd { .. }) => Err(DirectoryError::OfEtcd(path.to_owned())),
+        Err(DirectoryRefusal::RealEtcd { .. }) => Err(DirectoryError::OfEtcd(path.to_owned())),
         Err(refusal) => Err(DirectoryError::Refused(refusal)),
     }
 }

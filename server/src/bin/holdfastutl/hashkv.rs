@@ -6,11 +6,11 @@ use std::path::Path;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, FlagSpec, Spec};
-use holdfast_ctl::exit::{Code, CommandResult, Exit};
+use holdfast_ctl::exit::{CommandResult, Exit, ExitKind};
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported};
 use holdfast_net::backup::{HistoryHash, Snapshot};
-use holdfast_net::bolt::Source;
+use holdfast_net::bolt::BoltSource;
 
 use crate::{rescue, snapshot_file};
 
@@ -39,7 +39,7 @@ fn hashkv(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::error(format!("accepts 1 arg(s), received {}", words.len())));
     };
     let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
-        .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))?;
+        .ok_or_else(|| Exit::new(ExitKind::BadFeature, "unsupported output format"))?;
     let path = Path::new(path);
     let revision = parsed.get(REV);
     let hash = match rescue::snapshot_of(path, parsed)? {
@@ -49,7 +49,7 @@ fn hashkv(parsed: &ParsedArgs) -> CommandResult {
     printer.print(&Hash(hash))
 }
 
-fn history_hash<S: Source + ?Sized>(source: &S, path: &Path, revision: i64) -> Result<HistoryHash, Exit> {
+fn history_hash<S: BoltSource + ?Sized>(source: &S, path: &Path, revision: i64) -> Result<HistoryHash, Exit> {
     let snapshot = Snapshot::read(source).map_err(|why| snapshot_file::explain(why, path))?;
     snapshot.history_hash(revision).map_err(Exit::error)
 }

@@ -7,7 +7,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Flag;
 use holdfast_ctl::exit::Exit;
 use holdfast_ctl::output::print_error_line;
-use holdfast_member::disk::rescue::{Report, StoppedMember};
+use holdfast_member::disk::rescue::{RescueReport, StoppedMember};
 use holdfast_net::backup::Snapshot;
 
 pub const SKIP_HASH_CHECK: Flag<bool> = Flag::bool(
@@ -40,7 +40,7 @@ pub fn snapshot_of(path: &Path, parsed: &ParsedArgs) -> Result<Option<Vec<u8>>, 
 }
 
 /// Errors: the directory is damaged, and the user has not accepted that.
-pub fn check_damage(report: &Report, parsed: &ParsedArgs) -> Result<(), Exit> {
+pub fn check_damage(report: &RescueReport, parsed: &ParsedArgs) -> Result<(), Exit> {
     if let Some(damage) = report.damage.first()
         && !parsed.get(SKIP_HASH_CHECK)
     {

@@ -9,11 +9,11 @@ use holdfast_api::go::humanize;
 use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, single_base};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Spec;
-use holdfast_ctl::exit::{Code, CommandResult, Exit};
+use holdfast_ctl::exit::{CommandResult, Exit, ExitKind};
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
 use holdfast_member::disk::restore::check_hash;
-use holdfast_net::backup::{Contents, Snapshot};
+use holdfast_net::backup::{Snapshot, SnapshotContents};
 use serde_json::json;
 
 use crate::snapshot_restore::ARCHIVE;
@@ -60,7 +60,7 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments("snapshot status requires exactly one argument"));
     };
     let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
-        .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"));
+        .ok_or_else(|| Exit::new(ExitKind::BadFeature, "unsupported output format"));
     let skips_hash_check = parsed.get(rescue::SKIP_HASH_CHECK);
 
     if let Some(base) = single_base::fetch(parsed, path).await? {
@@ -79,7 +79,7 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
     printer?.print(&Status(contents))
 }
 
-fn contents_of_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Contents, Exit> {
+fn contents_of_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<SnapshotContents, Exit> {
     let lacks_hash =
         !skip_hash_check && !check_hash(path, &mut file).map_err(|why| snapshot_file::explain(why, path))?;
     let snapshot = Snapshot::read(&file).map_err(|why| snapshot_file::explain(why, path))?;
@@ -93,7 +93,7 @@ fn contents_of_file(mut file: File, path: &Path, skip_hash_check: bool) -> Resul
 }
 
 /// The output of `snapshot status`.
-struct Status(Contents);
+struct Status(SnapshotContents);
 
 impl Printable for Status {
     fn simple(&self, out: &mut Lines) {
@@ -110,7 +110,7 @@ impl Printable for Status {
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
-        let Contents { hash, revision, keys, bytes, version } = &self.0;
+        let SnapshotContents { hash, revision, keys, bytes, version } = &self.0;
         let object = json!({
             "hash": hash, "revision": revision, "totalKey": keys, "totalSize": bytes, "version": version,
         });
@@ -124,7 +124,7 @@ impl Printable for Status {
 
 impl Status {
     fn rows(&self) -> Table {
-        let Contents { hash, revision, keys, bytes, version } = &self.0;
+        let SnapshotContents { hash, revision, keys, bytes, version } = &self.0;
         let row = vec![
             format!("{hash:x}"),
             revision.to_string(),

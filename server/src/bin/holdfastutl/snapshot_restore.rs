@@ -14,7 +14,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
-use holdfast_member::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
+use holdfast_member::config::{self, ClusterError, ClusterSettings, FlagContext, ServerConfig};
 use holdfast_member::disk::restore::{RestoreOptions, is_empty_or_missing};
 use holdfast_net::backup::Snapshot;
 use serde_json::{Value, json};
@@ -247,7 +247,7 @@ pub fn make_unique(options: &mut RestoreOptions, revision: i64) {
 fn server_config(parsed: &ParsedArgs) -> Result<ServerConfig, Exit> {
     let flags = [NAME, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, INITIAL_ADVERTISE_PEER_URLS, DATA_DIR];
     let arguments = flags.map(|flag| format!("--{}={}", flag.spec.name, parsed.get(flag)));
-    match config::parse(&arguments, &ReadContext::EMPTY)
+    match config::parse(&arguments, &FlagContext::EMPTY)
         .map_err(|exit| Exit::error(exit.problems.join("; ")))?
     {
         // A server replaces the name in the default of `--initial-cluster` with its own; etcdutl does not.

@@ -9,7 +9,7 @@ use holdfast_ctl::cli::globals;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{FlagSpec, Spec};
 use holdfast_ctl::client::Client;
-use holdfast_ctl::command::split::{self, Directory};
+use holdfast_ctl::command::split::{self, StoppedSide};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
 use holdfast_incident::Timeline;
@@ -100,14 +100,14 @@ async fn connect(parsed: &ParsedArgs) -> Result<Option<Client>, Exit> {
     Ok(Some(parsed.connect().await?.0))
 }
 
-fn read_all(parsed: &ParsedArgs, paths: &[&OsStr]) -> Result<Vec<Directory>, Exit> {
+fn read_all(parsed: &ParsedArgs, paths: &[&OsStr]) -> Result<Vec<StoppedSide>, Exit> {
     if paths.is_empty() {
         return Err(Exit::arguments("name at least one data directory; if both sides run, use holdfastctl"));
     }
     paths.iter().map(|path| read(parsed, Path::new(path))).collect()
 }
 
-fn read(parsed: &ParsedArgs, path: &Path) -> Result<Directory, Exit> {
+fn read(parsed: &ParsedArgs, path: &Path) -> Result<StoppedSide, Exit> {
     let name = path.display().to_string();
     let no_member = || Exit::error(format!("{name} is not the data directory of a Holdfast member"));
     let member = rescue::find_member(path, None).ok_or_else(no_member)?;
@@ -126,5 +126,5 @@ fn read(parsed: &ParsedArgs, path: &Path) -> Result<Directory, Exit> {
     // Without a timeline, the answer says that the beginning of the split is unknown.
     let lines = read_timeline(&files, &TimelineRequest::default()).ok();
     let timeline = lines.map(|lines| Timeline::read(owner.member_id.0, &lines, None));
-    Ok(Directory { path: name, owner, state: rescued.into_state(), revision, timeline, doubts })
+    Ok(StoppedSide { path: name, owner, state: rescued.into_state(), revision, timeline, doubts })
 }

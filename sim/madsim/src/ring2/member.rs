@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::BootError;
 use holdfast_core::wal::{LayoutConfig, watermark};
-use holdfast_member::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
+use holdfast_member::config::{ClusterState, FlagContext, ServerConfig, StartAction, parse};
 use holdfast_member::host::Progress;
 use holdfast_member::journal::JournalWriter;
 use holdfast_member::member::boot::{self, StartError};
 use holdfast_member::member::clock::HostClock;
 use holdfast_member::member::core_loop::ExitReason;
 use holdfast_member::member::damage;
-use holdfast_member::member::run::{Host, Member, start, start_from};
+use holdfast_member::member::run::{Host, StartedMember, start, start_from};
 use holdfast_member::metrics::Metrics;
 use holdfast_member::peers::join::JOIN_TIMEOUT;
 use holdfast_member::peers::listener::PeerListener;
@@ -280,7 +280,7 @@ impl SimMember {
         };
         let began = tokio::time::Instant::now();
         let started = self.start_member(host).await;
-        let Member { core_handle, metrics, mut core, published, .. } = match started {
+        let StartedMember { core_handle, metrics, mut core, published, .. } = match started {
             Ok(member) => member,
             // Faults may hide all members that have applied the addition for longer than a joining member waits.
             Err(StartError::Join(_)) if self.joins && began.elapsed() >= JOIN_TIMEOUT => {
@@ -318,7 +318,7 @@ impl SimMember {
     }
 
     /// With a members file, a removed or damaged member starts again without its data, as the program does.
-    async fn start_member(&self, host: Host<SharedDisk>) -> Result<Member, StartError> {
+    async fn start_member(&self, host: Host<SharedDisk>) -> Result<StartedMember, StartError> {
         let stored = match boot::read(&self.config, &host, &self.limits, None) {
             Err(StartError::Boot(BootError::Removed { .. })) if self.has_members_file() => None,
             Err(error) if damage::is_damage(&error, &host.disk, &self.limits) => {
@@ -410,7 +410,7 @@ pub fn config(number: usize, start: &Start, own: &[String]) -> ServerConfig {
         flags.push("--initial-cluster-state=existing".to_owned());
     }
     flags.extend_from_slice(own);
-    match parse(&flags, &ReadContext::EMPTY).expect("all flags are valid") {
+    match parse(&flags, &FlagContext::EMPTY).expect("all flags are valid") {
         StartAction::Run(config) => *config,
         StartAction::Print(text) => unreachable!("no flag prints a text: {text}"),
     }

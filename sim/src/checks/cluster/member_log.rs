@@ -384,7 +384,7 @@ impl MemberLog {
 mod tests {
     use holdfast_core::base::{ClusterId, Lsn};
     use holdfast_core::state::State;
-    use holdfast_core::wal::{FrameWriter, Identity, Replayed, Resume};
+    use holdfast_core::wal::{FrameWriter, Identity, LogResume, Replayed};
 
     use super::*;
 
@@ -433,7 +433,7 @@ mod tests {
             frames: VecDeque::new(),
             hard_at: Lsn(1),
             writer: FrameWriter::new(Lsn(1), 0),
-            resume: Resume::default(),
+            resume: LogResume::default(),
             dropped: None,
         };
         let checkpoint = Some((State::new(), LogIndex(2), Term(1)));

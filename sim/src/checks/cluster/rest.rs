@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::checkpoint::files::{DIR as CHECKPOINTS, FileKind, file_kind};
+use holdfast_core::checkpoint::files::{CheckpointFileKind, DIR as CHECKPOINTS, file_kind};
 use holdfast_core::state::State;
 use holdfast_core::wal::segment::DIR as LOG;
 
@@ -67,7 +67,8 @@ fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Opt
         let files = machine.disk.list(CHECKPOINTS);
         // Temporary files of other programs may stay.
         let is_temporary = |path: &&String| {
-            path.strip_suffix(".tmp").is_some_and(|stem| kind(&format!("{stem}.ckpt")) != FileKind::Unknown)
+            path.strip_suffix(".tmp")
+                .is_some_and(|stem| kind(&format!("{stem}.ckpt")) != CheckpointFileKind::Unknown)
         };
         needless.extend(files.iter().filter(is_temporary).cloned());
         // A checkpoint whose last operations have failed stays until the next start.
@@ -77,7 +78,9 @@ fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Opt
         needless.extend(
             files
                 .iter()
-                .filter(|path| matches!(kind(path), FileKind::Checkpoint { index } if !is_known(index)))
+                .filter(
+                    |path| matches!(kind(path), CheckpointFileKind::Checkpoint { index } if !is_known(index)),
+                )
                 .cloned(),
         );
     }

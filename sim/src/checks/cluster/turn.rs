@@ -5,7 +5,7 @@ use holdfast_core::base::Instant;
 use holdfast_core::boundary::Note;
 use holdfast_core::boundary::{Effect, Effects, Input};
 use holdfast_core::node::Gauges;
-use holdfast_incident::event::Entry;
+use holdfast_incident::event::TimelineEntry;
 
 use super::{Checks, Witness};
 use crate::world::environment::Environment;
@@ -26,7 +26,7 @@ pub struct Turn<'a> {
     pub is_idle: bool,
     pub effects: &'a [Effect],
     /// What it has added to the timeline.
-    pub entries: &'a [Entry],
+    pub entries: &'a [TimelineEntry],
 }
 
 impl Turn<'_> {

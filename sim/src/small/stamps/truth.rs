@@ -7,7 +7,7 @@ use holdfast_core::base::{Key, LeaseId, Revision};
 use holdfast_core::changes::{
     self, ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, Position, TimeInLog, TrailEntry,
 };
-use holdfast_core::stamp::{Author, Cause, Client, Stamp};
+use holdfast_core::stamp::{Author, Cause, Stamp, StampedClient};
 use holdfast_core::state::State;
 use holdfast_core::{Request, Response};
 
@@ -110,8 +110,8 @@ impl Script<'_> {
         calls.filter_map(|(number, call)| Some((revision_of(call)?, number))).collect()
     }
 
-    fn client(&self, number: usize) -> Client {
-        Client::new(self.cluster.calls.list[number].user().to_owned(), Some(address_of(number as u64)))
+    fn client(&self, number: usize) -> StampedClient {
+        StampedClient::new(self.cluster.calls.list[number].user().to_owned(), Some(address_of(number as u64)))
     }
 
     /// The true times between which a call has entered the log.

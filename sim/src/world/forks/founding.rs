@@ -1,7 +1,7 @@
 //! How an operator makes a fork: with `--force-new-cluster`, or by restoring only some members.
 
 use holdfast_core::base::MemberId;
-use holdfast_core::driver::Disk;
+use holdfast_core::driver::ReliableDisk;
 use holdfast_core::request::Member;
 use holdfast_core::{Instant, ledger};
 use holdfast_scenarios::{Action, Down, MemberGroup, MemberRef};

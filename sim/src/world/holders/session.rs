@@ -10,7 +10,7 @@ use holdfast_core::request::{
     Request, RequestOp, Response, TxnRequest,
 };
 use holdfast_core::status::Status;
-use holdfast_scenarios::Holder;
+use holdfast_scenarios::HolderStep;
 
 use crate::plan::{MS, SECOND};
 
@@ -25,7 +25,7 @@ const RETRY_NS: u64 = 100 * MS;
 
 /// All times are those of the client's own clock.
 pub struct Session {
-    pub holder: Holder,
+    pub holder: HolderStep,
     pub lease: LeaseId,
     pub stage: Stage,
     /// When it takes the next step towards the lock. `None`: it waits for the result of one.
@@ -74,7 +74,7 @@ struct Timer {
 }
 
 impl Session {
-    pub fn new(holder: Holder, lease: LeaseId) -> Session {
+    pub fn new(holder: HolderStep, lease: LeaseId) -> Session {
         Session {
             holder,
             lease,
@@ -141,7 +141,7 @@ impl Session {
     }
 
     fn attempt(&self) -> Option<Request> {
-        let Holder { name, lock, ttl_s, is_election, .. } = &self.holder;
+        let HolderStep { name, lock, ttl_s, is_election, .. } = &self.holder;
         Some(match self.stage {
             Stage::WithoutLease => {
                 Request::LeaseGrant(LeaseGrantRequest { id: self.lease, ttl: ttl_s.cast_signed() })

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::Instant;
 use holdfast_core::{Config, Effect, Input, Node};
-use holdfast_incident::event::{Entry, Run};
+use holdfast_incident::event::{Run, TimelineEntry};
 use holdfast_incident::{Incident, Missing, Observer};
 
 use super::Machines;
@@ -25,7 +25,7 @@ pub struct Timeline {
     /// The clocks when it began: the one of the process, and the wall clock.
     pub began: Option<(Instant, i64)>,
     /// The entries of the last turn.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<TimelineEntry>,
     /// When that process sends its next probes, and those whose responses have not arrived.
     probe_at_ns: u64,
     probes: Vec<Probe>,

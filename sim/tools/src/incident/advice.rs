@@ -1,6 +1,6 @@
 //! Searches for a setting with which an incident does not happen, by replaying it.
 
-use holdfast_incident::scenario::Kind;
+use holdfast_incident::scenario::IncidentKind;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::run::Failure;
 use holdfast_sim::scenario::Scenario;
@@ -26,13 +26,17 @@ pub struct Advice {
 
 struct Search<'a> {
     scenario: &'a Scenario,
-    kind: Kind,
+    kind: IncidentKind,
     seeds: u64,
 }
 
 /// The TTL that keeps the lock of an incident, or the election timeout that keeps its leader. `None`: there is none.
 /// Errors: a check of the simulator has failed.
-pub fn recommend(scenario: &Scenario, kind: Kind, seeds: u64) -> Result<Option<Advice>, Box<Failure>> {
+pub fn recommend(
+    scenario: &Scenario,
+    kind: IncidentKind,
+    seeds: u64,
+) -> Result<Option<Advice>, Box<Failure>> {
     let search = Search { scenario, kind, seeds: seeds.min(PROOF_SEEDS_MAX) };
     let plan = scenario.plan(1);
     let ttl_s = first_holder(&plan).map_or(0, |holder| holder.ttl_s);
@@ -43,11 +47,11 @@ pub fn recommend(scenario: &Scenario, kind: Kind, seeds: u64) -> Result<Option<A
     let outlasting_s = 4 * lasts_s;
 
     match kind {
-        Kind::LostLock => search.between(ttl_s, outlasting_s.min(TIME_S_MAX)),
-        Kind::Leader => search.between(election_s, election_s_max.min(with_margin(lasts_s))),
+        IncidentKind::LostLock => search.between(ttl_s, outlasting_s.min(TIME_S_MAX)),
+        IncidentKind::Leader => search.between(election_s, election_s_max.min(with_margin(lasts_s))),
         // A longer timeout would raise the TTL, which is at least one and a half of it.
-        Kind::LateExpiry => search.between(election_s, election_s_max.min(ttl_s * 2 / 3)),
-        Kind::SplitBrain => Ok(None),
+        IncidentKind::LateExpiry => search.between(election_s, election_s_max.min(ttl_s * 2 / 3)),
+        IncidentKind::SplitBrain => Ok(None),
     }
 }
 
@@ -64,7 +68,7 @@ impl Search<'_> {
 
     /// The ways in which a value is tried.
     fn variations(&self, seconds: u64) -> Vec<Variation> {
-        if self.kind != Kind::LostLock {
+        if self.kind != IncidentKind::LostLock {
             return vec![Variation { election_ns: Some(seconds * SECOND), ..Variation::default() }];
         }
         let at = |phase| Variation { ttl_s: Some(seconds), unlucky_at: Some(phase), ..Variation::default() };

@@ -29,7 +29,7 @@ pub struct Trial {
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct TrialResult {
     pub seeds: u64,
     /// Kind and name of the check that failed, and its message. `None`: every seed passed.
     pub failed_check: Option<(String, String)>,
@@ -41,7 +41,7 @@ pub struct Verdict {
 
 impl Trial {
     /// Runs `command` over `seeds` seeds derived from `base`, up to the first failure.
-    pub fn run(&self, command: &str, base: u64, seeds: u64) -> Result<Verdict, MutationError> {
+    pub fn run(&self, command: &str, base: u64, seeds: u64) -> Result<TrialResult, MutationError> {
         let jobs = self.jobs.to_string();
         let seeds_text = seeds.to_string();
         let base = base.to_string();
@@ -53,12 +53,12 @@ impl Trial {
     }
 
     /// Runs one seed, with the arguments that the tool printed for it.
-    pub fn replay(&self, arguments: &str) -> Result<Verdict, MutationError> {
+    pub fn replay(&self, arguments: &str) -> Result<TrialResult, MutationError> {
         let arguments: Vec<&str> = arguments.split_whitespace().chain(["--last", "0"]).collect();
         self.spawn(&arguments, 1)
     }
 
-    fn spawn(&self, args: &[&str], seeds: u64) -> Result<Verdict, MutationError> {
+    fn spawn(&self, args: &[&str], seeds: u64) -> Result<TrialResult, MutationError> {
         let mut command = self.tool.command();
         command.args(args);
         let seeds_u32 = u32::try_from(seeds).unwrap_or(u32::MAX);
@@ -71,10 +71,10 @@ impl Trial {
             }
             End::TooLong => {
                 let failed_check = Some(("hang".into(), "it exceeded the time limit".into()));
-                Verdict { seeds, failed_check, replay: None, cpu_time }
+                TrialResult { seeds, failed_check, replay: None, cpu_time }
             }
         };
-        Ok(Verdict { cpu_time, ..verdict })
+        Ok(TrialResult { cpu_time, ..verdict })
     }
 }
 
@@ -82,7 +82,7 @@ impl Trial {
 const CHECK_OF_ALL_SEEDS: &str = "liveness/acknowledged";
 
 /// Parses the output of the tool.
-fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdict {
+fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> TrialResult {
     let seeds_run = text
         .lines()
         .rev()
@@ -114,7 +114,7 @@ fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdi
     });
     let seeds = seeds_run.unwrap_or(seeds);
     let replay = replay.map(str::to_owned);
-    Verdict { seeds, failed_check, replay, cpu_time: Duration::ZERO }
+    TrialResult { seeds, failed_check, replay, cpu_time: Duration::ZERO }
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
         let failed_check = Some(("safety/write".to_owned(), "Put was lost".to_owned()));
         assert_eq!(
             verdict,
-            Verdict {
+            TrialResult {
                 seeds: 17,
                 failed_check,
                 replay: Some("replay --seed 0x1".to_owned()),
@@ -151,7 +151,8 @@ mod tests {
     fn output_of_ring_2_is_read() {
         let text = "FAIL liveness/progress  m0 acknowledges nothing\n replay   cargo madsim replay --seed 0x2\n\
                     ring2 seeds=3 failed=1 ops=7\n";
-        let Verdict { seeds, failed_check, replay, .. } = read_verdict(text, false, "exit status: 12", 50);
+        let TrialResult { seeds, failed_check, replay, .. } =
+            read_verdict(text, false, "exit status: 12", 50);
         assert_eq!((seeds, replay.as_deref()), (3, Some("replay --seed 0x2")));
         assert_eq!(failed_check.expect("a check failed").0, "liveness/progress");
     }
@@ -161,6 +162,9 @@ mod tests {
         let verdict = read_verdict("", false, "signal: 6 (SIGABRT)", 50);
         assert_eq!(verdict.failed_check, Some(("died".to_owned(), "signal: 6 (SIGABRT)".to_owned())));
         let clean = read_verdict("seeds=50 failed=0\n", true, "exit status: 0", 50);
-        assert_eq!(clean, Verdict { seeds: 50, failed_check: None, replay: None, cpu_time: Duration::ZERO });
+        assert_eq!(
+            clean,
+            TrialResult { seeds: 50, failed_check: None, replay: None, cpu_time: Duration::ZERO }
+        );
     }
 }

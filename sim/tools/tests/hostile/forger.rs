@@ -7,7 +7,7 @@ use holdfast_core::command::{Action, AuthChange, Command, CommandHeader, Request
 use holdfast_core::conf::{ConfChangeKind, ConfCommand};
 use holdfast_core::node::Gauges;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
-use holdfast_core::request::{Identity as UserIdentity, Member, PutRequest, Secret};
+use holdfast_core::request::{Member, PutRequest, Secret, UserIdentity};
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
 use holdfast_core::status::Status;

@@ -1,8 +1,8 @@
 //! Each kind of incident is explained, written as a scenario, repeated, and answered with a setting that helps.
 
-use holdfast_incident::scenario::{self, Kind};
-use holdfast_incident::why::{self, Answer};
-use holdfast_incident::{Cause, Entry, Event, Incident, Timeline};
+use holdfast_incident::scenario::{self, IncidentKind};
+use holdfast_incident::why::{self, WhyAnswer};
+use holdfast_incident::{Incident, Timeline, TimelineEntry, TimelineEvent, TroubleCause};
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::incident::Variation;
@@ -28,9 +28,9 @@ fn outcome(scenario: &Scenario) -> Option<Outcome> {
 
 /// The first answer about an incident, and its scenario, which must repeat it.
 #[track_caller]
-fn repeated(incident: &Incident, kind: Kind) -> (Answer, Scenario) {
+fn repeated(incident: &Incident, kind: IncidentKind) -> (WhyAnswer, Scenario) {
     let answer = why::all(incident, None).swap_remove(0);
-    assert_eq!(Kind::of(&answer), Some(kind), "{answer:?}");
+    assert_eq!(IncidentKind::of(&answer), Some(kind), "{answer:?}");
 
     let written =
         parse(scenario::write(incident, &answer).unwrap_or_else(|error| panic!("{error}: {answer:?}")));
@@ -39,7 +39,7 @@ fn repeated(incident: &Incident, kind: Kind) -> (Answer, Scenario) {
     (answer, written)
 }
 
-fn recommended(scenario: &Scenario, kind: Kind) -> Option<Variation> {
+fn recommended(scenario: &Scenario, kind: IncidentKind) -> Option<Variation> {
     recommend(scenario, kind, 2).expect("all checks pass").map(|advice| advice.variation)
 }
 
@@ -47,8 +47,8 @@ fn recommended(scenario: &Scenario, kind: Kind) -> Option<Variation> {
 fn ttl_with_which_the_holder_gives_up_is_not_recommended() {
     let frozen = "at 3s pause a 12s";
     let (answer, written) =
-        repeated(&incident(&format!("at 1s holder x ttl=4 to=a; {frozen}")), Kind::LostLock);
-    assert_eq!(answer.causes, [Cause::Paused]);
+        repeated(&incident(&format!("at 1s holder x ttl=4 to=a; {frozen}")), IncidentKind::LostLock);
+    assert_eq!(answer.causes, [TroubleCause::Paused]);
     assert_has(&answer.remedy.unwrap_or_default(), &["More endpoints alone would not have helped"]);
     assert_has(
         written.text(),
@@ -59,7 +59,7 @@ fn ttl_with_which_the_holder_gives_up_is_not_recommended() {
         written.clone().with(Variation { ttl_s: Some(11), ..Variation::default() }).expect("it fits");
     assert!(outcome(&with_11).is_some_and(|it| it.has_given_up));
 
-    let ttl_s = recommended(&written, Kind::LostLock).and_then(|it| it.ttl_s).expect("a TTL helps");
+    let ttl_s = recommended(&written, IncidentKind::LostLock).and_then(|it| it.ttl_s).expect("a TTL helps");
     assert!((18..30).contains(&ttl_s), "{ttl_s}");
 }
 
@@ -69,20 +69,20 @@ fn holder_that_gives_up_at_a_frozen_member_is_not_blamed() {
     for (member, lasts) in [("a", "11s"), ("b", "8500ms")] {
         let incident =
             incident(&format!("at 1s holder x ttl=10 to={member}; at 4400ms pause {member} {lasts}"));
-        let (answer, _) = repeated(&incident, Kind::LostLock);
-        assert_eq!(answer.causes, [Cause::Paused], "{answer:?}");
+        let (answer, _) = repeated(&incident, IncidentKind::LostLock);
+        assert_eq!(answer.causes, [TroubleCause::Paused], "{answer:?}");
     }
 }
 
 #[test]
 fn election_timeout_is_recommended_only_if_it_keeps_the_leader() {
-    let (_, frozen) = repeated(&incident("at 1s pause a 3s"), Kind::Leader);
+    let (_, frozen) = repeated(&incident("at 1s pause a 3s"), IncidentKind::Leader);
     let election_ns =
-        recommended(&frozen, Kind::Leader).and_then(|it| it.election_ns).expect("a timeout helps");
+        recommended(&frozen, IncidentKind::Leader).and_then(|it| it.election_ns).expect("a timeout helps");
     assert!((4..=6).contains(&(election_ns / 1_000_000_000)), "{election_ns}");
 
-    let (_, killed) = repeated(&incident("at 1s kill a down=3s"), Kind::Leader);
-    assert_eq!(recommended(&killed, Kind::Leader), None);
+    let (_, killed) = repeated(&incident("at 1s kill a down=3s"), IncidentKind::Leader);
+    assert_eq!(recommended(&killed, IncidentKind::Leader), None);
 }
 
 #[test]
@@ -107,9 +107,9 @@ fn outage_of_all_or_most_members_is_not_blamed_on_the_leader_alone() {
 #[test]
 fn lock_that_is_lost_while_all_members_are_down_is_explained() {
     let (answer, written) =
-        repeated(&incident("at 1s holder x ttl=5 to=b; at 4s kill all down=9s"), Kind::LostLock);
+        repeated(&incident("at 1s holder x ttl=5 to=b; at 4s kill all down=9s"), IncidentKind::LostLock);
     assert_has(&answer.sentences.join(" "), &["All 3 members were down"]);
-    assert!(recommended(&written, Kind::LostLock).is_some_and(|it| it.ttl_s > Some(20)));
+    assert!(recommended(&written, IncidentKind::LostLock).is_some_and(|it| it.ttl_s > Some(20)));
 }
 
 #[test]
@@ -118,11 +118,11 @@ fn lease_that_elections_keep_is_explained_and_repeated() {
         let elections = format!("; after 3s {fault}").repeat(4);
         let (answer, written) = repeated(
             &incident(&format!("at 1s holder x ttl=5 to=b; at 2s kill x{elections}")),
-            Kind::LateExpiry,
+            IncidentKind::LateExpiry,
         );
         assert_has(&answer.sentences.join(" "), &["late, because the leader changed 4 times"]);
         assert_has(written.text(), &["the leaders may be others than in the cluster"]);
-        assert_eq!(recommended(&written, Kind::LateExpiry), None);
+        assert_eq!(recommended(&written, IncidentKind::LateExpiry), None);
     }
 }
 
@@ -131,10 +131,10 @@ fn scenario_says_that_it_has_a_kill_for_a_shutdown() {
     let mut incident = incident("at 2s kill a down=5s");
     let entries = &mut incident.timelines[0].entries;
     let position = entries.partition_point(|entry| entry.at_ms < 2000);
-    entries.insert(position, Entry::new(2000, Event::Stopped { failure: None }));
+    entries.insert(position, TimelineEntry::new(2000, TimelineEvent::Stopped { failure: None }));
 
     let answer = why::leader(&incident, i64::MAX);
-    assert_eq!(answer.causes, [Cause::Shutdown]);
+    assert_eq!(answer.causes, [TroubleCause::Shutdown]);
     let text = scenario::write(&incident, &answer).expect("a leader was lost");
     assert_has(&text, &["kill a", "A member that was shut down is killed"]);
 }
@@ -143,22 +143,25 @@ fn scenario_says_that_it_has_a_kill_for_a_shutdown() {
 fn with_second_cluster(is_forced: bool) -> Incident {
     let mut incident = incident("at 20s");
     let Timeline { member, entries, .. } = &mut incident.timelines[2];
-    let Event::Started(mut run) = entries[0].event.clone() else { panic!("a timeline begins with a start") };
+    let TimelineEvent::Started(mut run) = entries[0].event.clone() else {
+        panic!("a timeline begins with a start")
+    };
     run.is_forced = is_forced;
     run.founds_cluster = Some(false);
     if !is_forced {
         run.cluster += 1;
         entries.clear();
     }
-    entries.push(Entry::new(10_000, Event::Started(run)));
-    entries.push(Entry::new(10_100, Event::Leader { term: 9, leader: Some(*member) }));
+    entries.push(TimelineEntry::new(10_000, TimelineEvent::Started(run)));
+    entries.push(TimelineEntry::new(10_100, TimelineEvent::Leader { term: 9, leader: Some(*member) }));
     incident
 }
 
 #[test]
 fn split_brain_is_explained_first_and_replayed_with_two_clusters() {
-    for (cause, step) in [(Cause::Forced, "force c"), (Cause::Restored, "restore apart c")] {
-        let (answer, written) = repeated(&with_second_cluster(cause == Cause::Forced), Kind::SplitBrain);
+    for (cause, step) in [(TroubleCause::Forced, "force c"), (TroubleCause::Restored, "restore apart c")] {
+        let (answer, written) =
+            repeated(&with_second_cluster(cause == TroubleCause::Forced), IncidentKind::SplitBrain);
         assert_eq!(answer.causes, [cause]);
         assert_has(&answer.sentences.join(" "), &["split brain", "went on with a and b, led by a"]);
         assert_has(written.text(), &[step]);

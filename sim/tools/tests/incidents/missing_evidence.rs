@@ -1,7 +1,7 @@
 //! An answer from fewer timelines may be less exact, but it must not be wrong, and must say whose entries it lacks.
 
-use holdfast_incident::why::{self, Answer};
-use holdfast_incident::{Cause, Entry, Event, Incident, Missing};
+use holdfast_incident::why::{self, WhyAnswer};
+use holdfast_incident::{Incident, Missing, TimelineEntry, TimelineEvent, TroubleCause};
 use holdfast_sim::scenario::incident::LEASE;
 
 use super::{Fault, Question, is_true, run};
@@ -14,7 +14,7 @@ pub fn wrong_answers(
     question: Question,
     fault: Fault,
     incident: &Incident,
-    whole: &Answer,
+    whole: &WhyAnswer,
 ) -> Vec<String> {
     // A clock that was set while its member was down may move the incident before the beginning of the run.
     let Some(at_ms) = whole.happened_at_ms().filter(|at_ms| *at_ms > 0) else { return Vec::new() };
@@ -36,7 +36,7 @@ pub fn wrong_answers(
         let is_true =
             answer.happened_at_ms() <= Some(0) || answer.causes.iter().all(|cause| is_true(&[fault], *cause));
         let admits_gap = answer.gaps.iter().any(|gap| gap.contains(&name))
-            && !answer.causes.contains(&Cause::SilentHolder);
+            && !answer.causes.contains(&TroubleCause::SilentHolder);
         let text = format!(
             "seed {seed}, {fault:?}, {what} {name}: {} {:?}",
             answer.sentences.join(" "),
@@ -64,14 +64,17 @@ fn without(incident: &Incident, positions: &[usize]) -> Incident {
 fn dropped(incident: &Incident, position: usize, until_ms: i64) -> Incident {
     let mut part = incident.clone();
     let entries = &mut part.timelines[position].entries;
-    let (old, new): (Vec<Entry>, Vec<Entry>) = entries.drain(..).partition(|entry| entry.at_ms <= until_ms);
-    let is_latest = |(index, entry): &(usize, &Entry)| {
+    let (old, new): (Vec<TimelineEntry>, Vec<TimelineEntry>) =
+        entries.drain(..).partition(|entry| entry.at_ms <= until_ms);
+    let is_latest = |(index, entry): &(usize, &TimelineEntry)| {
         entry.event.state().is_some_and(|state| {
             old[index + 1..].iter().all(|later| later.event.state().as_ref() != Some(&state))
         })
     };
     entries.extend(old.iter().enumerate().filter(is_latest).map(|(_, entry)| entry.clone()));
-    entries.extend([true, false].map(|of_leases| Entry::new(until_ms, Event::Dropped { of_leases })));
+    entries.extend(
+        [true, false].map(|of_leases| TimelineEntry::new(until_ms, TimelineEvent::Dropped { of_leases })),
+    );
     entries.extend(new);
     part
 }

@@ -3,7 +3,7 @@
 //! Several faults overlap there, so the right answer is what the experiment finds: the faults without which the leader
 //! stays.
 
-use holdfast_incident::Cause;
+use holdfast_incident::TroubleCause;
 use holdfast_report::Group::Ring1;
 use holdfast_scenarios::{Action, FlushFault};
 use holdfast_sim::plan::{Plan, Profile};
@@ -23,8 +23,8 @@ enum Grade {
 }
 
 /// What the members can make of a fault.
-fn causes_of(action: &Action) -> &'static [Cause] {
-    use Cause::*;
+fn causes_of(action: &Action) -> &'static [TroubleCause] {
+    use TroubleCause::*;
     match action {
         Action::CutLinks(_) => &[Partition, OneWayLoss, Network, Unreachable],
         Action::Clog { .. } => &[Partition, OneWayLoss, Network, SlowNetwork],
@@ -56,7 +56,7 @@ fn grade(seed: u64) -> Option<Grade> {
     let needed = Some(experiment.cause()).filter(|faults| !faults.is_empty())?;
     let answer = ask_members(&output, Symptom::NewLeader).unwrap_or_default();
 
-    let explains = |faults: &[Fault], cause: &Cause| {
+    let explains = |faults: &[Fault], cause: &TroubleCause| {
         faults.iter().any(|fault| causes_of(&experiment.step(fault.steps[0]).action).contains(cause))
     };
     let grade = match answer.causes.first() {

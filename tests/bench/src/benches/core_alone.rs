@@ -8,7 +8,7 @@ use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Node, Start};
 use holdfast_core::request::{Credentials, PutRequest, Request};
 use holdfast_core::wal::Identity;
-use holdfast_member::config::{ReadContext, StartAction, parse};
+use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_member::member::boot::node_config;
 
 use super::Figures;
@@ -37,7 +37,7 @@ pub fn puts(count: u32) -> Figures {
 
 /// A member with the default flags that has elected itself.
 fn leader() -> Node {
-    let Ok(StartAction::Run(flags)) = parse(&[], &ReadContext::EMPTY) else {
+    let Ok(StartAction::Run(flags)) = parse(&[], &FlagContext::EMPTY) else {
         panic!("the defaults are valid")
     };
     let members = vec![(flags.cluster.name.clone(), vec!["http://localhost:2380".to_owned()])];

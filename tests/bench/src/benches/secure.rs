@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_net::peer::PeerTransport;
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{TlsDialer, TlsSettings};
 
 use super::Figures;
 use crate::load;
@@ -26,8 +26,9 @@ pub async fn over_tls(program: &Program, parent: &Path, length: Duration) -> Fig
     let schemes = Schemes { client: "https", peer: "http" };
     let flags = ["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &ca, "--client-cert-auth"];
     let server = Server::start_as(program.clone(), schemes, scratch.path(), &flags);
-    let settings = Settings { trusted_ca_file: ca, cert_file: cert, key_file: key, ..Settings::default() };
-    let transport = PeerTransport::secure(Connector::new(settings).expect("good files"));
+    let settings =
+        TlsSettings { trusted_ca_file: ca, cert_file: cert, key_file: key, ..TlsSettings::default() };
+    let transport = PeerTransport::secure(TlsDialer::new(settings).expect("good files"));
     let connect = async || {
         Client::over(transport.channel(&server.endpoint()).await.expect("the certificate is accepted"))
     };

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::ParseError;
 use super::name_constraints::NameConstraints;
-use super::reader::{INTEGER, OCTET_STRING, OID, Reader, constructed, oid_numbers, primitive};
+use super::reader::{DerReader, INTEGER, OCTET_STRING, OID, constructed, oid_numbers, primitive};
 use super::syntax::{ascii, uri_host};
 
 /// The tags of the kinds of names.
@@ -61,7 +61,7 @@ pub struct AlternativeNames {
 
 impl Extensions {
     /// Reads the contents of a certificate's field of extensions.
-    pub(super) fn read(mut field: Reader<'_>) -> Result<Extensions, ParseError> {
+    pub(super) fn read(mut field: DerReader<'_>) -> Result<Extensions, ParseError> {
         let list = field.sequence().and_then(|list| {
             list.list(|list| {
                 let mut fields = list.sequence()?;
@@ -81,7 +81,7 @@ impl Extensions {
     }
 
     /// Returns whether the extension is understood.
-    fn add(&mut self, oid: &str, is_critical: bool, mut value: Reader<'_>) -> Result<bool, ParseError> {
+    fn add(&mut self, oid: &str, is_critical: bool, mut value: DerReader<'_>) -> Result<bool, ParseError> {
         let (name, read) = match oid {
             "2.5.29.14" => ("subject key identifier", self.read_subject_key_id(value)),
             "2.5.29.15" => ("key usage", self.read_key_usage(value)),
@@ -110,18 +110,18 @@ impl Extensions {
         }
     }
 
-    fn read_subject_key_id(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_subject_key_id(&mut self, mut value: DerReader<'_>) -> Option<()> {
         self.subject_key_id = value.contents(OCTET_STRING)?.to_vec();
         Some(())
     }
 
-    fn read_authority_key_id(&mut self, mut value: Reader<'_>) -> Option<()> {
-        let id = value.sequence()?.optional(primitive(0), Reader::contents)?;
+    fn read_authority_key_id(&mut self, mut value: DerReader<'_>) -> Option<()> {
+        let id = value.sequence()?.optional(primitive(0), DerReader::contents)?;
         self.authority_key_id = id.unwrap_or_default().to_vec();
         Some(())
     }
 
-    fn read_key_usage(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_key_usage(&mut self, mut value: DerReader<'_>) -> Option<()> {
         const DEFINED_USES: u16 = 0b1111_1111_1000_0000;
         const KEY_CERT_SIGN: u16 = 0b0000_0100_0000_0000;
         let bits = value.bits()?;
@@ -130,12 +130,12 @@ impl Extensions {
         Some(())
     }
 
-    fn read_purposes(&mut self, mut value: Reader<'_>) -> Option<()> {
-        self.purposes = value.sequence()?.list(Reader::oid)?;
+    fn read_purposes(&mut self, mut value: DerReader<'_>) -> Option<()> {
+        self.purposes = value.sequence()?.list(DerReader::oid)?;
         Some(())
     }
 
-    fn read_basic_constraints(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_basic_constraints(&mut self, mut value: DerReader<'_>) -> Option<()> {
         let mut fields = value.sequence()?;
         let is_authority = fields.flag()?;
         let intermediates_max = fields.optional(INTEGER, |fields, tag| fields.i64(tag)?.try_into().ok())?;
@@ -143,9 +143,9 @@ impl Extensions {
         Some(())
     }
 
-    fn read_alternative_names(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_alternative_names(&mut self, mut value: DerReader<'_>) -> Option<()> {
         let names = self.alternative_names.insert(AlternativeNames::default());
-        for (tag, bytes) in value.sequence()?.list(Reader::any)? {
+        for (tag, bytes) in value.sequence()?.list(DerReader::any)? {
             match tag {
                 DNS => names.dns_names.push(ascii(bytes)?),
                 IP => names.ip_addresses.push(address(bytes)?),
@@ -157,18 +157,18 @@ impl Extensions {
         Some(())
     }
 
-    fn read_name_constraints(&mut self, value: Reader<'_>) -> Option<()> {
+    fn read_name_constraints(&mut self, value: DerReader<'_>) -> Option<()> {
         self.name_constraints = Some(NameConstraints::read(value)?);
         Some(())
     }
 
-    fn read_policies(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_policies(&mut self, mut value: DerReader<'_>) -> Option<()> {
         let policies = value.sequence()?.list(|list| list.sequence()?.contents(OID))?;
         let add = |policy: &[u8]| oid_numbers(policy).is_some() && self.policies.insert(policy.to_vec());
         policies.into_iter().all(add).then_some(())
     }
 
-    fn read_policy_mappings(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_policy_mappings(&mut self, mut value: DerReader<'_>) -> Option<()> {
         self.policy_mappings = value.sequence()?.list(|list| {
             let mut pair = list.sequence()?;
             Some((pair.contents(OID)?.to_vec(), pair.contents(OID)?.to_vec()))
@@ -177,9 +177,10 @@ impl Extensions {
     }
 
     /// Go ignores negative numbers in these constraints.
-    fn read_policy_constraints(&mut self, mut value: Reader<'_>) -> Option<()> {
+    fn read_policy_constraints(&mut self, mut value: DerReader<'_>) -> Option<()> {
         let mut fields = value.sequence()?;
-        let mut count = |tag| Some(fields.optional(tag, Reader::i64)?.and_then(|it| u64::try_from(it).ok()));
+        let mut count =
+            |tag| Some(fields.optional(tag, DerReader::i64)?.and_then(|it| u64::try_from(it).ok()));
         self.require_explicit_policy = count(primitive(0))?;
         self.inhibit_policy_mapping = count(primitive(1))?;
         Some(())
@@ -187,12 +188,12 @@ impl Extensions {
 }
 
 /// Checks a sequence of sequences.
-fn check_list(mut value: Reader<'_>, check: fn(Reader<'_>) -> Option<()>) -> Option<()> {
+fn check_list(mut value: DerReader<'_>, check: fn(DerReader<'_>) -> Option<()>) -> Option<()> {
     value.sequence()?.list(|list| check(list.sequence()?)).map(drop)
 }
 
-fn check_distribution_point(mut point: Reader<'_>) -> Option<()> {
-    if let Some(mut name) = point.optional(constructed(0), Reader::nested)? {
+fn check_distribution_point(mut point: DerReader<'_>) -> Option<()> {
+    if let Some(mut name) = point.optional(constructed(0), DerReader::nested)? {
         let mut full_name = name.nested(constructed(0))?;
         while full_name.is_at(URI) {
             full_name.any()?;
@@ -201,9 +202,9 @@ fn check_distribution_point(mut point: Reader<'_>) -> Option<()> {
     Some(())
 }
 
-fn check_access_description(mut description: Reader<'_>) -> Option<()> {
+fn check_access_description(mut description: DerReader<'_>) -> Option<()> {
     description.oid()?;
-    description.optional(URI, Reader::contents).map(drop)
+    description.optional(URI, DerReader::contents).map(drop)
 }
 
 pub(super) fn address(bytes: &[u8]) -> Option<IpAddr> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::extensions::{AlternativeNames, DNS, EMAIL, IP, URI, address};
-use super::reader::{Reader, constructed};
+use super::reader::{DerReader, constructed};
 use super::syntax::{ascii, is_domain, mailbox, uri_host};
 
 /// The constraints of one authority. Shape: the keys of the maps are the tags of the kinds of names.
@@ -60,10 +60,10 @@ pub enum NameError {
 }
 
 impl NameConstraints {
-    pub(super) fn read(mut value: Reader<'_>) -> Option<NameConstraints> {
+    pub(super) fn read(mut value: DerReader<'_>) -> Option<NameConstraints> {
         let mut fields = value.sequence()?;
         let mut bases = |tag| {
-            let subtrees = fields.optional(tag, Reader::nested)?.unwrap_or(Reader(&[]));
+            let subtrees = fields.optional(tag, DerReader::nested)?.unwrap_or(DerReader(&[]));
             subtrees.list(|subtrees| subtrees.sequence()?.any())
         };
         let permitted = bases(constructed(0))?;

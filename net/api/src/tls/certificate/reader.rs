@@ -27,7 +27,7 @@ pub const fn constructed(number: u8) -> u8 {
 ///
 /// Values that the caller does not read are not checked, so a sequence may have further fields, as in Go.
 #[derive(Clone, Copy, Debug)]
-pub struct Reader<'a>(pub &'a [u8]);
+pub struct DerReader<'a>(pub &'a [u8]);
 
 /// An algorithm identifier.
 pub struct Identifier<'a> {
@@ -36,7 +36,7 @@ pub struct Identifier<'a> {
     pub parameters: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> DerReader<'a> {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -67,11 +67,11 @@ impl<'a> Reader<'a> {
         self.any().filter(|(found, _)| *found == tag).map(|(_, contents)| contents)
     }
 
-    pub fn nested(&mut self, tag: u8) -> Option<Reader<'a>> {
-        self.contents(tag).map(Reader)
+    pub fn nested(&mut self, tag: u8) -> Option<DerReader<'a>> {
+        self.contents(tag).map(DerReader)
     }
 
-    pub fn sequence(&mut self) -> Option<Reader<'a>> {
+    pub fn sequence(&mut self) -> Option<DerReader<'a>> {
         self.nested(SEQUENCE)
     }
 

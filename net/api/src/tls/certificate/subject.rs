@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::reader::{Reader, SET};
+use super::reader::{DerReader, SET};
 
 const COMMON_NAME: &str = "2.5.4.3";
 
@@ -31,7 +31,7 @@ const BMP_STRING: u8 = 0x1e;
 
 /// A distinguished name. Two names are equal only if their encodings are. It is displayed as in RFC 4514.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Subject {
+pub struct DistinguishedName {
     der: Vec<u8>,
     /// Shape: sets of attributes, the most general set first.
     sets: Vec<Vec<Attribute>>,
@@ -43,11 +43,11 @@ struct Attribute {
     value: String,
 }
 
-impl Subject {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Subject> {
+impl DistinguishedName {
+    pub(super) fn read(reader: &mut DerReader<'_>) -> Option<DistinguishedName> {
         let der = reader.whole()?;
-        let sets = Reader(der).sequence()?.list(|sets| sets.nested(SET)?.list(Attribute::read))?;
-        Some(Subject { der: der.to_vec(), sets })
+        let sets = DerReader(der).sequence()?.list(|sets| sets.nested(SET)?.list(Attribute::read))?;
+        Some(DistinguishedName { der: der.to_vec(), sets })
     }
 
     pub fn der(&self) -> &[u8] {
@@ -61,7 +61,7 @@ impl Subject {
     }
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for DistinguishedName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |set: &Vec<Attribute>| set.iter().map(Attribute::to_string).collect::<Vec<_>>().join("+");
         f.write_str(&self.sets.iter().rev().map(text).collect::<Vec<_>>().join(","))
@@ -69,7 +69,7 @@ impl fmt::Display for Subject {
 }
 
 impl Attribute {
-    fn read(set: &mut Reader<'_>) -> Option<Attribute> {
+    fn read(set: &mut DerReader<'_>) -> Option<Attribute> {
         let mut fields = set.sequence()?;
         let oid = fields.oid()?;
         let (tag, bytes) = fields.any()?;

@@ -6,7 +6,7 @@ use std::fmt;
 
 use chrono::{DateTime, NaiveDate, SecondsFormat};
 
-use super::reader::Reader;
+use super::reader::DerReader;
 
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
@@ -19,7 +19,7 @@ pub struct Time(pub i64);
 impl Time {
     /// Shape: the digits of year, month, day, hour, minute and second, then the zone. A UTC time lacks the century, and
     /// may lack the second.
-    pub(in crate::tls) fn read(reader: &mut Reader<'_>) -> Option<Time> {
+    pub(in crate::tls) fn read(reader: &mut DerReader<'_>) -> Option<Time> {
         let (tag, text) = reader.any()?;
         let (digits, zone) = text.split_at(text.iter().position(|byte| !byte.is_ascii_digit())?);
         let mut fields = pairs(digits)?;

@@ -73,7 +73,7 @@ fn conf(servers: Vec<(String, String)>) -> ResolvConf {
     }
 }
 
-async fn targets(conf: &ResolvConf) -> Result<Vec<String>, Failure> {
+async fn targets(conf: &ResolvConf) -> Result<Vec<String>, SrvFailure> {
     let found = look_up(conf, NAME).await?;
     Ok(found.iter().map(|srv| srv.target().to_ascii()).collect())
 }
@@ -109,7 +109,7 @@ async fn a_response_that_is_truncated_over_tcp_counts_for_nothing() {
         true
     });
     let why = "name server 127.0.0.1: the response is truncated over TCP, too".to_owned();
-    assert_eq!(targets(&conf(vec![server.await])).await, Err(Failure::Unknown(why)));
+    assert_eq!(targets(&conf(vec![server.await])).await, Err(SrvFailure::Unknown(why)));
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn failed_query_is_not_treated_as_missing_record() {
     });
     let conf = ResolvConf { search: vec!["b.test".to_owned()], ..conf(vec![server.await]) };
     let why = "name server 127.0.0.1: server misbehaving (Server Failure)".to_owned();
-    assert_eq!(targets(&conf).await, Err(Failure::Unknown(why)));
+    assert_eq!(targets(&conf).await, Err(SrvFailure::Unknown(why)));
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn absent_records_are_searched_for_and_the_root_is_no_target() {
         _ => three(response, full_name, is_tcp),
     });
     let conf = conf(vec![server.await]);
-    assert_eq!(targets(&conf).await, Err(Failure::NoSuchHost));
+    assert_eq!(targets(&conf).await, Err(SrvFailure::NoSuchHost));
     let conf = ResolvConf { search: vec!["b.test".to_owned(), "c.test".to_owned()], ..conf };
     assert_eq!(targets(&conf).await.expect("the last domain has them"), ALL);
 }

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use holdfast_api::go::system::error_text;
 use holdfast_api::proto::holdfast::v1::TrailEntry;
 
-use self::bookmark::{Batch, Bookmark};
-use self::tail::Tail;
+use self::bookmark::{Bookmark, LineBatch};
+use self::tail::FileTail;
 use super::line;
 use crate::exit::Exit;
 
@@ -36,7 +36,7 @@ pub struct TrailFile {
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub enum AuditFileError {
     #[error("{}: {}", .0.display(), error_text(.1))]
     Io(PathBuf, io::Error),
     #[error("{} is in use by another audit command", .0.display())]
@@ -45,15 +45,15 @@ pub enum FileError {
     Foreign(PathBuf),
 }
 
-impl From<FileError> for Exit {
-    fn from(error: FileError) -> Exit {
+impl From<AuditFileError> for Exit {
+    fn from(error: AuditFileError) -> Exit {
         Exit::error(error)
     }
 }
 
 impl TrailFile {
     /// Opens or creates the file, cuts a torn line from its end, and finds the position.
-    pub fn open(path: &Path) -> Result<TrailFile, FileError> {
+    pub fn open(path: &Path) -> Result<TrailFile, AuditFileError> {
         // A file that is refused gets no bookmark.
         read_tail(&open_lines(path)?, path)?;
 
@@ -86,7 +86,7 @@ impl TrailFile {
     }
 
     /// Writes entries to the disk. Even without any, it releases a file that has been rotated.
-    pub fn append(&mut self, entries: &[TrailEntry]) -> Result<(), FileError> {
+    pub fn append(&mut self, entries: &[TrailEntry]) -> Result<(), AuditFileError> {
         if self.is_rotated().map_err(failed(&self.path))? {
             (self.lines, _) = take_over(&self.path)?;
         }
@@ -94,7 +94,7 @@ impl TrailFile {
 
         let text = line::lines(entries);
         let offset = self.lines.metadata().map_err(failed(&self.path))?.len();
-        self.bookmark.batch = Some(Batch { offset, first_position: first.position.clone() });
+        self.bookmark.batch = Some(LineBatch { offset, first_position: first.position.clone() });
         self.save_bookmark()?;
 
         self.lines.write_all(text.as_bytes()).map_err(failed(&self.path))?;
@@ -114,13 +114,13 @@ impl TrailFile {
         }
     }
 
-    fn save_bookmark(&self) -> Result<(), FileError> {
+    fn save_bookmark(&self) -> Result<(), AuditFileError> {
         self.bookmark.write(&self.bookmark_file).map_err(failed(&bookmark_path(&self.path)))
     }
 }
 
 /// Opens and locks the file, and makes its whole lines durable. Returns it with the position of its last line.
-fn take_over(path: &Path) -> Result<(File, Option<String>), FileError> {
+fn take_over(path: &Path) -> Result<(File, Option<String>), AuditFileError> {
     let lines = open_lines(path)?;
     // Another command may have the same file under another name, and so with another bookmark.
     lock(&lines, path)?;
@@ -132,9 +132,9 @@ fn take_over(path: &Path) -> Result<(File, Option<String>), FileError> {
 }
 
 /// Where the trail continues if its file has no lines. The result has a batch if it is unknown how far that came.
-fn bookmark_before_rotation(path: &Path, bookmark_file: &File) -> Result<Bookmark, FileError> {
+fn bookmark_before_rotation(path: &Path, bookmark_file: &File) -> Result<Bookmark, AuditFileError> {
     let bookmark = Bookmark::read(bookmark_file).map_err(failed(&bookmark_path(path)))?;
-    let bookmark = bookmark.ok_or_else(|| FileError::Foreign(bookmark_path(path)))?;
+    let bookmark = bookmark.ok_or_else(|| AuditFileError::Foreign(bookmark_path(path)))?;
 
     // If the command has ended while it wrote a batch, only the rotated file shows how far it came.
     let Some((rotated_path, rotated)) = bookmark.batch.as_ref().and_then(|batch| batch.find_beside(path))
@@ -146,22 +146,22 @@ fn bookmark_before_rotation(path: &Path, bookmark_file: &File) -> Result<Bookmar
     Ok(Bookmark { position: tail.position.unwrap_or(bookmark.position), batch: None })
 }
 
-fn open_lines(path: &Path) -> Result<File, FileError> {
+fn open_lines(path: &Path) -> Result<File, AuditFileError> {
     // A device or a pipe has no last line.
     if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(FileError::Foreign(path.to_owned()));
+        return Err(AuditFileError::Foreign(path.to_owned()));
     }
     OpenOptions::new().read(true).append(true).create(true).mode(MODE).open(path).map_err(failed(path))
 }
 
-fn read_tail(file: &File, path: &Path) -> Result<Tail, FileError> {
-    Tail::read(file).map_err(failed(path))?.ok_or_else(|| FileError::Foreign(path.to_owned()))
+fn read_tail(file: &File, path: &Path) -> Result<FileTail, AuditFileError> {
+    FileTail::read(file).map_err(failed(path))?.ok_or_else(|| AuditFileError::Foreign(path.to_owned()))
 }
 
-fn lock(file: &File, path: &Path) -> Result<(), FileError> {
+fn lock(file: &File, path: &Path) -> Result<(), AuditFileError> {
     file.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => FileError::Locked(path.to_owned()),
-        TryLockError::Error(error) => FileError::Io(path.to_owned(), error),
+        TryLockError::WouldBlock => AuditFileError::Locked(path.to_owned()),
+        TryLockError::Error(error) => AuditFileError::Io(path.to_owned(), error),
     })
 }
 
@@ -173,6 +173,6 @@ fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
-    move |error| FileError::Io(path.to_owned(), error)
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> AuditFileError {
+    move |error| AuditFileError::Io(path.to_owned(), error)
 }

@@ -20,7 +20,7 @@ use crate::read::stamps;
 /// The pause after each endpoint has failed once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub struct Source {
+pub struct TrailSource {
     config: Config,
     timeouts: Timeouts,
     /// The reading fails when all endpoints have failed in a row, instead of waiting for one.
@@ -37,9 +37,9 @@ pub enum SourceError {
     Call(CallError),
 }
 
-impl Source {
-    pub fn new(config: Config, timeouts: Timeouts, is_impatient: bool) -> Source {
-        Source { config, timeouts, is_impatient, endpoint_index: 0, client: None }
+impl TrailSource {
+    pub fn new(config: Config, timeouts: Timeouts, is_impatient: bool) -> TrailSource {
+        TrailSource { config, timeouts, is_impatient, endpoint_index: 0, client: None }
     }
 
     /// The changes after a position. Errors: the cluster has refused the request, so another attempt is useless.

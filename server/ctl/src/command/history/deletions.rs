@@ -6,28 +6,28 @@ use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
-use holdfast_incident::{Entry, Event, words};
+use holdfast_incident::{TimelineEntry, TimelineEvent, words};
 
 /// The number of deletions that one request can ask about.
 const DELETIONS_MAX: usize = 1000;
 
 /// A revision at which keys were deleted.
 #[derive(Clone, Copy, Debug)]
-pub struct Deletion {
+pub struct DeletingRevision {
     pub revision: i64,
     /// The lease of one of the keys, or 0 if it had none. `None`: its put is not in the history.
     pub lease: Option<i64>,
 }
 
 /// The deletions among changes, oldest first.
-pub fn find(changes: &[Change]) -> Vec<Deletion> {
+pub fn find(changes: &[Change]) -> Vec<DeletingRevision> {
     let mut leases = BTreeMap::new();
     let mut deletions = Vec::new();
     for Change { kind, kv, .. } in changes {
         match kind {
             EventKind::Put => drop(leases.insert(&kv.key, kv.lease.0)),
             EventKind::Delete => {
-                deletions.push(Deletion { revision: kv.mod_revision, lease: leases.remove(&kv.key) })
+                deletions.push(DeletingRevision { revision: kv.mod_revision, lease: leases.remove(&kv.key) })
             }
         }
     }
@@ -38,7 +38,7 @@ pub fn find(changes: &[Change]) -> Vec<Deletion> {
 /// A line for each of the latest deletions that an expiry has caused, and with `explains_all` for the others too.
 pub async fn explain(
     client: &Client,
-    deletions: &[Deletion],
+    deletions: &[DeletingRevision],
     explains_all: bool,
 ) -> Result<Vec<String>, CallError> {
     let deletions = &deletions[deletions.len().saturating_sub(DELETIONS_MAX)..];
@@ -49,12 +49,13 @@ pub async fn explain(
     let revisions = deletions.iter().map(|deletion| deletion.revision).filter(|_| explains_all).collect();
     let response =
         client.timeline(&TimelineRequest { leases, revisions, ..TimelineRequest::default() }).await?;
-    let ends = response.entries.lines().filter_map(Entry::from_line).filter_map(|entry| match entry.event {
-        Event::LeaseEnded(end) => Some((end.revision, (entry.at_ms, end))),
-        _ => None,
-    });
+    let ends =
+        response.entries.lines().filter_map(TimelineEntry::from_line).filter_map(|entry| match entry.event {
+            TimelineEvent::LeaseEnded(end) => Some((end.revision, (entry.at_ms, end))),
+            _ => None,
+        });
     let ends: BTreeMap<i64, _> = ends.collect();
-    let line = |(index, Deletion { revision, lease }): (usize, &Deletion)| {
+    let line = |(index, DeletingRevision { revision, lease }): (usize, &DeletingRevision)| {
         if let Some((at_ms, end)) = ends.get(revision).filter(|(_, end)| end.has_expired || explains_all) {
             let at = time_text(*at_ms);
             let id = words::lease(end.lease);

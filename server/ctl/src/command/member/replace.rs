@@ -23,7 +23,7 @@ use crate::command::member_arg::MemberArg;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print;
 use crate::read::Timeouts;
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 
 const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory of the member (required)");
 const WAIT: Flag<Duration> =
@@ -136,7 +136,7 @@ impl Steps {
     /// Waits for the end of an election, because the stopped member may have been the leader. The client then uses
     /// only voters that reach a majority.
     async fn find_leader(&self) -> Result<Overview, Exit> {
-        let mut observer = Observer::new(self.client.clone(), self.timeouts);
+        let mut observer = ClusterReader::new(self.client.clone(), self.timeouts);
         let deadline = Instant::now() + self.timeouts.call;
         loop {
             let overview = observer.locate().await?;

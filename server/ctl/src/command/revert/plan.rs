@@ -12,7 +12,7 @@ use crate::exit::CommandResult;
 use crate::go::json::{self, Object};
 use crate::output::print_line;
 use crate::screen::plain;
-use crate::undo::{self, Action, Step, Write};
+use crate::undo::{self, Step, UndoAction, Write};
 
 /// The number of keys in the first response, when their sizes are not known yet, and the highest one.
 const PAGE_KEYS_FIRST: i64 = 16;
@@ -20,8 +20,8 @@ const PAGE_KEYS_MAX: usize = 5000;
 /// The size that later responses should have.
 const PAGE_BYTES: usize = 4 << 20;
 
-const VERBS: [(Action, &str); 3] =
-    [(Action::Create, "create"), (Action::Change, "change"), (Action::Delete, "delete")];
+const VERBS: [(UndoAction, &str); 3] =
+    [(UndoAction::Create, "create"), (UndoAction::Change, "change"), (UndoAction::Delete, "delete")];
 
 pub struct Plan {
     /// The cluster and the revision that the plan has seen.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use holdfast_api::clock::time_text;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::link::Head;
-use holdfast_archive::uploader::{Input, Note, Task};
+use holdfast_archive::uploader::{Task, UploadInput, UploadNote};
 use prometheus::{IntCounter, IntGauge};
 
 use super::backup_metrics::BackupMetrics;
@@ -80,65 +80,67 @@ impl ArchiveReports {
         }
     }
 
-    pub fn on_failure(&mut self, failure: &Input, error: String) {
-        if matches!(failure, Input::DownloadFailed | Input::StoreFailed(Task::Upload(_))) {
+    pub fn on_failure(&mut self, failure: &UploadInput, error: String) {
+        if matches!(failure, UploadInput::DownloadFailed | UploadInput::StoreFailed(Task::Upload(_))) {
             self.metrics.failures.inc();
             self.write_metrics();
         }
         let message = match failure {
-            Input::Disconnected => "cannot read from the cluster",
-            Input::DownloadFailed => "backup failed",
+            UploadInput::Disconnected => "cannot read from the cluster",
+            UploadInput::DownloadFailed => "backup failed",
             _ => "a request to the archive has failed, and will be repeated",
         };
         self.warn(message, error);
     }
 
-    pub fn on_note(&mut self, note: Note) {
+    pub fn on_note(&mut self, note: UploadNote) {
         match note {
-            Note::Head(head) => self.on_head(&head),
-            Note::Continued { generation, after } => {
+            UploadNote::Head(head) => self.on_head(&head),
+            UploadNote::Continued { generation, after } => {
                 log::info(
                     "the backup continues",
                     &[("generation", &generation.to_string()), ("after", &after.to_string())],
                 );
             }
-            Note::NewGeneration { generation, reason } => {
+            UploadNote::NewGeneration { generation, reason } => {
                 let log = if generation == 1 { log::info } else { log::warn };
                 log(
                     "a new generation has begun",
                     &[("generation", &generation.to_string()), ("reason", reason)],
                 );
             }
-            Note::BaseSaved(name) => {
+            UploadNote::BaseSaved(name) => {
                 // Backups continue if standard output is closed.
                 print_line(&format!("Snapshot saved at {}/{name}", self.target)).ok();
             }
-            Note::Gap { after, before } => {
+            UploadNote::Gap { after, before } => {
                 self.gaps.inc();
                 log::warn(
                     "the archive has a gap, because changes were compacted before they were saved",
                     &[("after", &after.to_string()), ("before", &before.to_string())],
                 );
             }
-            Note::WatchLost => log::warn("the watch does not deliver the next revision", &[]),
-            Note::ClockStep(step) => log::warn(
+            UploadNote::WatchLost => log::warn("the watch does not deliver the next revision", &[]),
+            UploadNote::ClockStep(step) => log::warn(
                 "the clock has jumped, so a restore between these times needs a revision",
                 &[("from", &time_text(step.from_ms)), ("to", &time_text(step.to_ms))],
             ),
-            Note::Suspected(damage) => {
+            UploadNote::Suspected(damage) => {
                 log::warn(
                     "an object seems to be damaged, and will be read again",
                     &[("error", &damage.to_string())],
                 );
             }
-            Note::CheckPassed => log::info("a base has passed its check", &[]),
-            Note::CheckFailed(finding) => {
+            UploadNote::CheckPassed => log::info("a base has passed its check", &[]),
+            UploadNote::CheckFailed(finding) => {
                 log::warn(
                     "a check has failed, so this generation ends and is kept whole",
                     &[("error", &finding.to_string())],
                 );
             }
-            Note::StandingBy => log::info("another process writes this archive, so this one stands by", &[]),
+            UploadNote::StandingBy => {
+                log::info("another process writes this archive, so this one stands by", &[])
+            }
         }
     }
 

@@ -12,15 +12,15 @@ use holdfast_api::clock::WallClock;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::check;
 use holdfast_archive::names::Name;
-use holdfast_archive::objects::{BaseState, Objects as _, ReadError};
-use holdfast_archive::uploader::{Effect, Input, Now, Settings, Task, Uploader};
+use holdfast_archive::objects::{BaseState, ObjectReadError, Objects as _};
+use holdfast_archive::uploader::{Now, Task, UploadEffect, UploadInput, UploadSettings, Uploader};
 use holdfast_client::Config;
 use holdfast_client::watch::Watcher;
 use holdfast_etcd_files::backup::read_checked;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::archive_reports::ArchiveReports;
-use super::source::Source;
+use super::source::BackupSource;
 use super::{EVERY, KEEP, not_written};
 use crate::archive::Archive;
 use crate::cli::parsed_args::ParsedArgs;
@@ -44,7 +44,7 @@ pub struct ContinuousBackup<'a> {
     reports: ArchiveReports,
     /// The endpoint that the next connection tries first.
     endpoint_index: usize,
-    source: Option<Rc<Source>>,
+    source: Option<Rc<BackupSource>>,
     snapshot: Option<Arc<File>>,
     watch: LocalBoxStream<'static, Outcome>,
     /// The effects in progress.
@@ -53,10 +53,10 @@ pub struct ContinuousBackup<'a> {
 
 /// How an effect has ended.
 enum Outcome {
-    Done(Input),
+    Done(UploadInput),
     /// The input says what has failed, and the text why.
-    Failed(Input, String),
-    Connected(Source),
+    Failed(UploadInput, String),
+    Connected(BackupSource),
     /// No later attempt would succeed.
     Fatal(String),
 }
@@ -72,7 +72,7 @@ impl<'a> ContinuousBackup<'a> {
         let archive = Archive::open(parsed, target)?;
         let reports = ArchiveReports::start(parsed, archive.target(), changes_every)?;
         archive.run(Archive::test_store).await?;
-        let uploader = Uploader::new(Settings {
+        let uploader = Uploader::new(UploadSettings {
             base_interval_ms: parsed.get(EVERY).as_millis() as u64,
             delta_interval_ms: changes_every.as_millis() as u64,
             keep: usize::try_from(parsed.get(KEEP)).unwrap_or(usize::MAX),
@@ -106,9 +106,9 @@ impl<'a> ContinuousBackup<'a> {
             let outcome = tokio::select! {
                 () = signals.recv(), if signalled.is_none() => {
                     signalled = Some(Instant::now());
-                    Outcome::Done(Input::Stop)
+                    Outcome::Done(UploadInput::Stop)
                 }
-                _ = ticks.tick() => Outcome::Done(Input::Tick),
+                _ = ticks.tick() => Outcome::Done(UploadInput::Tick),
                 Some(outcome) = self.running.next() => outcome,
                 Some(outcome) = self.watch.next(), if self.uploader.wants_events() => outcome,
             };
@@ -122,16 +122,16 @@ impl<'a> ContinuousBackup<'a> {
         Ok(())
     }
 
-    fn input_of(&mut self, outcome: Outcome) -> Result<Input, Exit> {
+    fn input_of(&mut self, outcome: Outcome) -> Result<UploadInput, Exit> {
         match outcome {
             Outcome::Done(input) => {
-                if let Input::Listed(catalog) = &input {
+                if let UploadInput::Listed(catalog) = &input {
                     self.reports.on_catalog(catalog);
                 }
                 Ok(input)
             }
             Outcome::Failed(input, error) => {
-                if matches!(input, Input::DownloadFailed) {
+                if matches!(input, UploadInput::DownloadFailed) {
                     self.archive.leave_full_disk();
                 }
                 self.reports.on_failure(&input, error);
@@ -140,66 +140,66 @@ impl<'a> ContinuousBackup<'a> {
             Outcome::Connected(source) => {
                 self.endpoint_index = source.endpoint_index + 1;
                 self.source = Some(Rc::new(source));
-                Ok(Input::Connected)
+                Ok(UploadInput::Connected)
             }
             Outcome::Fatal(error) => Err(Exit::error(error)),
         }
     }
 
-    fn perform(&mut self, effect: Effect) {
+    fn perform(&mut self, effect: UploadEffect) {
         match effect {
-            Effect::Connect => {
-                let connecting = Source::connect(self.parsed, self.config, self.endpoint_index);
-                self.start(Input::Disconnected, async { connecting.await.map(Outcome::Connected) });
+            UploadEffect::Connect => {
+                let connecting = BackupSource::connect(self.parsed, self.config, self.endpoint_index);
+                self.start(UploadInput::Disconnected, async { connecting.await.map(Outcome::Connected) });
             }
-            Effect::Sample { with_tables } => {
+            UploadEffect::Sample { with_tables } => {
                 let source = self.source();
-                self.start(Input::Disconnected, async move {
-                    Ok(Outcome::Done(Input::Sampled(source.sample(with_tables).await?)))
+                self.start(UploadInput::Disconnected, async move {
+                    Ok(Outcome::Done(UploadInput::Sampled(source.sample(with_tables).await?)))
                 });
             }
-            Effect::Watch { start_revision } => {
+            UploadEffect::Watch { start_revision } => {
                 let next = async |mut watcher| Some((next_events(&mut watcher).await, watcher));
                 self.watch = stream::unfold(self.source().watch(start_revision), next).boxed_local();
             }
-            Effect::CancelWatch => self.watch = stream::pending().boxed_local(),
-            Effect::Download => {
+            UploadEffect::CancelWatch => self.watch = stream::pending().boxed_local(),
+            UploadEffect::Download => {
                 self.reports.on_download();
                 let source = self.source();
                 let file = self.archive.scratch_file().map(Arc::new).map_err(not_written);
                 self.snapshot = file.as_ref().ok().cloned();
-                self.start(Input::DownloadFailed, async move {
-                    Ok(Outcome::Done(Input::Downloaded(source.download(&*file?).await?)))
+                self.start(UploadInput::DownloadFailed, async move {
+                    Ok(Outcome::Done(UploadInput::Downloaded(source.download(&*file?).await?)))
                 });
             }
-            Effect::DiscardSnapshot => self.snapshot = None,
-            Effect::Store(task) => {
+            UploadEffect::DiscardSnapshot => self.snapshot = None,
+            UploadEffect::Store(task) => {
                 let archive = self.archive.clone();
                 let snapshot = self.snapshot.clone();
                 let work =
                     move |archive: &Archive| match perform_task(archive, task.clone(), snapshot.as_deref()) {
                         Ok(input) => Outcome::Done(input),
-                        Err(ReadError::Unreadable(error)) => Outcome::Fatal(error),
-                        Err(error) => Outcome::Failed(Input::StoreFailed(task), error.to_string()),
+                        Err(ObjectReadError::Unreadable(error)) => Outcome::Fatal(error),
+                        Err(error) => Outcome::Failed(UploadInput::StoreFailed(task), error.to_string()),
                     };
                 self.running.push(Box::pin(async move { archive.run(work).await }));
             }
-            Effect::Reset => {
-                self.perform(Effect::CancelWatch);
+            UploadEffect::Reset => {
+                self.perform(UploadEffect::CancelWatch);
                 self.running.clear();
                 self.source = None;
                 self.snapshot = None;
             }
-            Effect::Note(note) => self.reports.on_note(note),
+            UploadEffect::Note(note) => self.reports.on_note(note),
         }
     }
 
-    fn source(&self) -> Rc<Source> {
+    fn source(&self) -> Rc<BackupSource> {
         self.source.clone().expect("the uploader connects first")
     }
 
     /// Starts work with the cluster. `failure`: what the uploader learns of an error.
-    fn start(&mut self, failure: Input, work: impl Future<Output = Result<Outcome, Exit>> + 'a) {
+    fn start(&mut self, failure: UploadInput, work: impl Future<Output = Result<Outcome, Exit>> + 'a) {
         let failed = |exit: Exit| Outcome::Failed(failure, exit.text.unwrap_or_default());
         self.running.push(Box::pin(async { work.await.unwrap_or_else(failed) }));
     }
@@ -207,36 +207,44 @@ impl<'a> ContinuousBackup<'a> {
 
 async fn next_events(watcher: &mut Watcher) -> Outcome {
     match watcher.receive().await {
-        Err(error) => Outcome::Failed(Input::Disconnected, error.to_string()),
-        Ok(response) if response.compact_revision != 0 => Outcome::Done(Input::Compacted),
+        Err(error) => Outcome::Failed(UploadInput::Disconnected, error.to_string()),
+        Ok(response) if response.compact_revision != 0 => Outcome::Done(UploadInput::Compacted),
         Ok(response) if response.canceled => {
-            Outcome::Failed(Input::Disconnected, response.cancel_reason.into_owned())
+            Outcome::Failed(UploadInput::Disconnected, response.cancel_reason.into_owned())
         }
-        Ok(response) if response.events.is_empty() => Outcome::Done(Input::Tick),
+        Ok(response) if response.events.is_empty() => Outcome::Done(UploadInput::Tick),
         Ok(response) => {
             let kvs = response.events.iter().map(|event| event.kv.clone()).collect();
-            Outcome::Done(Input::Events { kvs, is_fragment: response.fragment })
+            Outcome::Done(UploadInput::Events { kvs, is_fragment: response.fragment })
         }
     }
 }
 
-fn perform_task(archive: &Archive, task: Task, snapshot: Option<&File>) -> Result<Input, ReadError> {
+fn perform_task(
+    archive: &Archive,
+    task: Task,
+    snapshot: Option<&File>,
+) -> Result<UploadInput, ObjectReadError> {
     let snapshot = || snapshot.expect("the uploader downloads a snapshot first");
     Ok(match task {
-        Task::ReadCatalog => Input::Listed(Catalog::read(archive)?),
-        Task::Create(name, bytes) if archive.create(Name::Link(name), &bytes)? => Input::Created,
-        Task::Create(..) => Input::Exists,
+        Task::ReadCatalog => UploadInput::Listed(Catalog::read(archive)?),
+        Task::Create(name, bytes) if archive.create(Name::Link(name), &bytes)? => UploadInput::Created,
+        Task::Create(..) => UploadInput::Exists,
         Task::Read(name) => match archive.link(name) {
-            Err(ReadError::Damaged(damage)) => Input::Read(Err(damage.fault)),
-            link => Input::Read(Ok(link?.head().into())),
+            Err(ObjectReadError::Damaged(damage)) => UploadInput::Read(Err(damage.fault)),
+            link => UploadInput::Read(Ok(link?.head().into())),
         },
-        Task::Compare(generation) => Input::Compared(check::continuity(archive, &generation, |visit| {
-            let read =
-                read_checked(snapshot(), visit).map_err(|error| ReadError::Unavailable(error.to_string()))?;
-            Ok(BaseState { backup: read.backup, version: read.version })
-        })?),
-        Task::Upload(name) => archive.upload(name, snapshot()).map(|()| Input::Uploaded)?,
-        Task::Check(generation, base) => Input::Checked(check::check_base(archive, *generation, &base)?),
-        Task::Remove(names) => archive.remove(&names).map(|()| Input::Removed)?,
+        Task::Compare(generation) => {
+            UploadInput::Compared(check::continuity(archive, &generation, |visit| {
+                let read = read_checked(snapshot(), visit)
+                    .map_err(|error| ObjectReadError::Unavailable(error.to_string()))?;
+                Ok(BaseState { backup: read.backup, version: read.version })
+            })?)
+        }
+        Task::Upload(name) => archive.upload(name, snapshot()).map(|()| UploadInput::Uploaded)?,
+        Task::Check(generation, base) => {
+            UploadInput::Checked(check::check_base(archive, *generation, &base)?)
+        }
+        Task::Remove(names) => archive.remove(&names).map(|()| UploadInput::Removed)?,
     })
 }

@@ -10,7 +10,7 @@ use holdfast_client::{CallError, Client, Config};
 use tokio::time::Instant;
 
 use super::{interrupted, not_written};
-use crate::exit::{Code, Exit};
+use crate::exit::{Exit, ExitKind};
 use crate::go::humanize;
 use crate::{log, terminal};
 
@@ -34,7 +34,8 @@ pub struct Received {
 impl Download {
     /// `config`: with a single endpoint.
     pub async fn connect(config: Config, deadline: Option<Instant>) -> Result<Download, Exit> {
-        let client = Client::connect(config).await.map_err(|error| Exit::new(Code::Interrupted, error))?;
+        let client =
+            Client::connect(config).await.map_err(|error| Exit::new(ExitKind::Interrupted, error))?;
         let client = match deadline {
             Some(deadline) => client.until(deadline),
             None => client,

@@ -12,7 +12,7 @@ use crate::cluster::split::Side;
 use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
 use crate::read::Timeouts;
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 
 /// Prints what each endpoint has, and returns the best one. `path`: the file that its snapshot will replace.
 ///
@@ -20,7 +20,7 @@ use crate::read::observer::Observer;
 pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<String, Exit> {
     let client = Client::connect(config.clone()).await.map_err(bad_connection)?;
     let timeouts = Timeouts { dial: within, call: within };
-    let (histories, probes) = Observer::new(client, timeouts).given_histories().await;
+    let (histories, probes) = ClusterReader::new(client, timeouts).given_histories().await;
 
     let mut found = Vec::new();
     for Probe { endpoint, status, software, .. } in probes {

@@ -17,7 +17,7 @@ use super::backup_directory::{BackupDirectory, BackupName};
 use super::backup_metrics::BackupMetrics;
 use super::partial_file::PartialFile;
 use super::schedule::Schedule;
-use super::source::Source;
+use super::source::BackupSource;
 use super::{EVERY, KEEP, not_written, retention};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::exit::{CommandResult, Exit};
@@ -140,7 +140,8 @@ impl<'a> ScheduledBackups<'a> {
     async fn save(&self) -> Result<BackupName, Exit> {
         let began = Utc::now();
         // After a failure, the search begins with the next endpoint.
-        let source = Source::connect(self.parsed, &self.config, self.schedule.failures as usize).await?;
+        let source =
+            BackupSource::connect(self.parsed, &self.config, self.schedule.failures as usize).await?;
         let part = PartialFile::create(self.directory.path().join(PART_NAME))?;
         let file = File::options().read(true).write(true).open(part.path()).map_err(not_written)?;
         let name = BackupName::new(began, source.download(&file).await?.revision);

@@ -11,7 +11,7 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::{TablesRequest, TablesResponse};
 use holdfast_archive::tables::Tables;
-use holdfast_archive::uploader::{self, Reading};
+use holdfast_archive::uploader::{self, ClusterReading};
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client, Config, Repeat};
 use holdfast_etcd_files::backup::{CheckError, read_checked};
@@ -33,7 +33,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const LEASES_AT_ONCE: usize = 16;
 
 /// A single connection, so that no cluster can take the place of this one unnoticed.
-pub struct Source {
+pub struct BackupSource {
     client: Client,
     /// The position of the member in `--endpoints`.
     pub endpoint_index: usize,
@@ -43,15 +43,15 @@ pub struct Source {
     etcd_leases: RefCell<Option<BTreeMap<i64, i64>>>,
 }
 
-impl Source {
+impl BackupSource {
     /// Connects to the first endpoint from `first` on that responds and has a quorum.
-    pub async fn connect(parsed: &ParsedArgs, config: &Config, first: usize) -> Result<Source, Exit> {
+    pub async fn connect(parsed: &ParsedArgs, config: &Config, first: usize) -> Result<BackupSource, Exit> {
         let count = config.endpoints.len();
         let mut failures = Vec::new();
         for index in (0..count).map(|step| (first + step) % count) {
             let error = match timeout(
                 parsed.get(globals::COMMAND_TIMEOUT),
-                Source::connect_to(parsed, config, index),
+                BackupSource::connect_to(parsed, config, index),
             )
             .await
             {
@@ -67,7 +67,11 @@ impl Source {
         Err(interrupted(failures.join("; ")))
     }
 
-    async fn connect_to(parsed: &ParsedArgs, config: &Config, endpoint_index: usize) -> Result<Source, Exit> {
+    async fn connect_to(
+        parsed: &ParsedArgs,
+        config: &Config,
+        endpoint_index: usize,
+    ) -> Result<BackupSource, Exit> {
         // The files of certificates are read again, because they may have been replaced.
         let server_name = config.tls.as_ref().map_or("", |tls| &tls.server_name);
         let config = Config {
@@ -82,11 +86,17 @@ impl Source {
         let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
         let download_timeout =
             if parsed.is_set(globals::COMMAND_TIMEOUT) { call_timeout } else { DOWNLOAD_TIMEOUT };
-        Ok(Source { client, endpoint_index, call_timeout, download_timeout, etcd_leases: RefCell::default() })
+        Ok(BackupSource {
+            client,
+            endpoint_index,
+            call_timeout,
+            download_timeout,
+            etcd_leases: RefCell::default(),
+        })
     }
 
     /// Writes a snapshot, flushes it, and checks whether it can be restored.
-    pub async fn download(&self, mut file: &File) -> Result<uploader::Download, Exit> {
+    pub async fn download(&self, mut file: &File) -> Result<uploader::BaseDownload, Exit> {
         let latest = self.read_header().await?.revision;
         let download = Download::of(self.client.clone());
         let limit = self.download_timeout;
@@ -106,7 +116,7 @@ impl Source {
         if revision < latest {
             return Err(interrupted(format!("the snapshot ends at revision {revision}, before {latest}")));
         }
-        Ok(uploader::Download { revision, hash: checked.hash, bytes: received.size })
+        Ok(uploader::BaseDownload { revision, hash: checked.hash, bytes: received.size })
     }
 
     /// The watch requires a leader, so that a member that is cut off does not seem idle.
@@ -121,8 +131,8 @@ impl Source {
         Watcher::new(&self.client, create).requiring_leader().in_fragments()
     }
 
-    pub async fn sample(&self, with_tables: bool) -> Result<Reading, CallError> {
-        let reading = |header: pb::ResponseHeader, tables| Reading {
+    pub async fn sample(&self, with_tables: bool) -> Result<ClusterReading, CallError> {
+        let reading = |header: pb::ResponseHeader, tables| ClusterReading {
             cluster_id: header.cluster_id,
             revision: header.revision,
             tables,

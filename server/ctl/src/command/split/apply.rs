@@ -11,12 +11,12 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::KeyValue;
 use holdfast_incident::words::printable;
 
-use super::file::{self, Header, SavedChange};
-use super::log::Change;
-use super::outcome::{Fate, Outcome, Reason};
+use super::file::{self, ChangesHeader, SavedChange};
+use super::log::SideChange;
+use super::outcome::{ApplyOutcome, Fate, LeftOutReason};
 use super::running::Running;
 use super::save::mark;
-use super::source::Progress;
+use super::source::TaskProgress;
 use super::unread;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
@@ -76,7 +76,7 @@ async fn apply(parsed: &ParsedArgs) -> CommandResult {
     let (header, changes) =
         file::read(path).map_err(|why| Exit::error(format!("{}: {why}", path.display())))?;
     let is_dry_run = parsed.get(DRY_RUN);
-    let outcome = |fates| Outcome { changes: &changes, fates, notes: &header.notes, is_dry_run };
+    let outcome = |fates| ApplyOutcome { changes: &changes, fates, notes: &header.notes, is_dry_run };
 
     // A format that is not supported must be refused before the first write.
     let printer = parsed.printer()?;
@@ -88,7 +88,7 @@ async fn apply(parsed: &ParsedArgs) -> CommandResult {
     let (currents, is_history_whole) = target.read(&header, &changes).await?;
     let overwrites = parsed.get(OVERWRITE);
     let fate_of = |(change, current)| match fate(change, current, header.revision, is_history_whole) {
-        Fate::LeftOut(Reason::Conflict | Reason::Changed) if overwrites => Fate::Overwritten,
+        Fate::LeftOut(LeftOutReason::Conflict | LeftOutReason::Changed) if overwrites => Fate::Overwritten,
         fate => fate,
     };
     let mut fates: Vec<Fate> = changes.iter().zip(&currents).map(fate_of).collect();
@@ -110,20 +110,20 @@ fn fate(change: &SavedChange, current: &Current, saved_revision: i64, is_history
     if change.value.is_none() && is_missing {
         Fate::Present
     } else if leases.iter().any(|lease| lock_name(&change.key.0, *lease).is_some()) {
-        Fate::LeftOut(Reason::Lock)
+        Fate::LeftOut(LeftOutReason::Lock)
     } else if leases != [0, 0] {
-        Fate::LeftOut(Reason::Lease)
+        Fate::LeftOut(LeftOutReason::Lease)
     } else if is_equal || current.was_applied {
         Fate::Present
     } else if change.is_in_doubt {
-        Fate::LeftOut(Reason::InDoubt)
+        Fate::LeftOut(LeftOutReason::InDoubt)
     } else if !is_history_whole && !is_untouched {
         // An earlier run may have applied the change, and a client may have replaced it.
-        Fate::LeftOut(Reason::Compacted)
+        Fate::LeftOut(LeftOutReason::Compacted)
     } else if change.is_conflict {
-        Fate::LeftOut(Reason::Conflict)
+        Fate::LeftOut(LeftOutReason::Conflict)
     } else if current.has_changed || current.mod_revision > saved_revision {
-        Fate::LeftOut(Reason::Changed)
+        Fate::LeftOut(LeftOutReason::Changed)
     } else {
         Fate::Applied
     }
@@ -133,13 +133,13 @@ fn index_of(changes: &[SavedChange], kv: &KeyValue) -> Option<usize> {
     changes.binary_search_by(|change| change.key.0[..].cmp(&kv.key)).ok()
 }
 
-fn wrong_cluster(header: &Header, why: &str) -> Exit {
+fn wrong_cluster(header: &ChangesHeader, why: &str) -> Exit {
     Exit::error(format!("the file is for {}, but this cluster {why}", printable(&header.description)))
 }
 
 impl Target {
     /// Errors: the endpoints are not those of the side that stays, or it has no leader.
-    async fn find(parsed: &ParsedArgs, header: &Header) -> Result<Target, Exit> {
+    async fn find(parsed: &ParsedArgs, header: &ChangesHeader) -> Result<Target, Exit> {
         let (client, _) = parsed.connect().await?;
         let timeouts = globals::timeouts(parsed);
         let (mut sides, unread) = unread::histories(&client, timeouts).await?;
@@ -174,7 +174,11 @@ impl Target {
 
     /// What the cluster has of each key, and whether it has all changes since the file was saved.
     /// Errors: it has another history than the side that stays.
-    async fn read(&self, header: &Header, changes: &[SavedChange]) -> Result<(Vec<Current>, bool), Exit> {
+    async fn read(
+        &self,
+        header: &ChangesHeader,
+        changes: &[SavedChange],
+    ) -> Result<(Vec<Current>, bool), Exit> {
         self.check_mark(header).await?;
         let mut currents = vec![Current::default(); changes.len()];
         let is_saved = |index: usize, kv: &KeyValue| {
@@ -204,17 +208,17 @@ impl Target {
     }
 
     /// Checks that the cluster has the last change of the side that stays, as far as a compaction lets that be seen.
-    async fn check_mark(&self, header: &Header) -> CommandResult {
+    async fn check_mark(&self, header: &ChangesHeader) -> CommandResult {
         let Some(expected) = &header.mark else { return Ok(()) };
         let mut is_found = false;
-        let mut visit = |kv: &KeyValue| is_found |= mark(&Change::of(kv)) == *expected;
+        let mut visit = |kv: &KeyValue| is_found |= mark(&SideChange::of(kv)) == *expected;
         let compacted = self.running.visit_changes(expected.revision, expected.revision, &mut visit).await?;
 
         // The key keeps the change until it gets a later one.
         let mut is_older = false;
         if compacted.is_some() {
             let mut visit = |kv: &KeyValue| {
-                is_older = kv.mod_revision <= expected.revision && mark(&Change::of(kv)) != *expected;
+                is_older = kv.mod_revision <= expected.revision && mark(&SideChange::of(kv)) != *expected;
             };
             self.running
                 .visit_keys(&expected.key.0, Some(&expected.key.0), self.revision, &mut visit)
@@ -249,7 +253,7 @@ impl Target {
         for index in revived {
             let deletion = swap(&changes[index].key.0, created[&index], None);
             commit(&self.running.client(), vec![deletion]).await?;
-            fates[index] = Fate::LeftOut(Reason::Changed);
+            fates[index] = Fate::LeftOut(LeftOutReason::Changed);
         }
         Ok(())
     }
@@ -284,7 +288,7 @@ impl Target {
             swap(&key.0, currents[*index].mod_revision, put)
         };
 
-        let progress = Progress::new("changes applied".to_owned());
+        let progress = TaskProgress::new("changes applied".to_owned());
         let mut created = Created::new();
         let mut keys_max = BATCH_KEYS_MAX;
         let mut rest = &due[..];
@@ -301,7 +305,7 @@ impl Target {
                 Ok((revision, successes)) => {
                     for (&index, has_succeeded) in batch.iter().zip(successes) {
                         if !has_succeeded {
-                            fates[index] = Fate::LeftOut(Reason::Changed);
+                            fates[index] = Fate::LeftOut(LeftOutReason::Changed);
                         } else if currents[index].mod_revision == 0 {
                             created.insert(index, revision);
                         }
@@ -312,7 +316,9 @@ impl Target {
                     keys_max = batch.len() / 2;
                     continue;
                 }
-                Err(error) if is_too_large(&error) => fates[batch[0]] = Fate::LeftOut(Reason::TooLarge),
+                Err(error) if is_too_large(&error) => {
+                    fates[batch[0]] = Fate::LeftOut(LeftOutReason::TooLarge)
+                }
                 Err(error) => {
                     return Err(Exit::error(format!(
                         "{error}; {} of {} changes may not be applied yet, so run the command again",

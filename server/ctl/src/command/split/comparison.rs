@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::Key;
 
-use super::log::{Change, Keys, Log, holders};
+use super::log::{Keys, Log, SideChange, holders};
 
 /// So many revisions without a remaining key, just before a compaction, are taken for the `--bump-revision` of a
 /// restore. That hides no change.
@@ -21,7 +21,7 @@ pub struct Comparison {
     /// The first revision that is known to be a side's own. Those before it may be from before the fork.
     pub first_own: [i64; 2],
     /// The deletions since the fork that a compaction has removed.
-    pub hidden_deletions: [Vec<Change>; 2],
+    pub hidden_deletions: [Vec<SideChange>; 2],
     /// The keys that differ now, in their order.
     pub differences: Vec<Difference>,
     pub double_locks: Vec<DoubleLock>,
@@ -29,7 +29,7 @@ pub struct Comparison {
 
 pub struct Difference {
     /// The last change since the fork. At least one side has one.
-    pub last: [Option<Change>; 2],
+    pub last: [Option<SideChange>; 2],
     /// Only one side has the key, and a compaction hides whether the other has had and deleted it.
     pub is_doubtful: bool,
 }
@@ -37,7 +37,7 @@ pub struct Difference {
 /// A lock or an election that has another holder on each side.
 pub struct DoubleLock {
     pub name: Key,
-    pub holders: [Change; 2],
+    pub holders: [SideChange; 2],
 }
 
 /// The revisions between which the fork lies.
@@ -87,7 +87,7 @@ impl Comparison {
                 let has_existed = put.create_revision <= fork.shared_revision
                     || at_fork.get(key).is_some_and(|then| then.put.is_some());
                 if has_existed {
-                    let deletion = Change { key: change.key.clone(), revision: 0, put: None };
+                    let deletion = SideChange { key: change.key.clone(), revision: 0, put: None };
                     changed.entry(key).or_insert_with(unchanged).last[side] = Some(deletion.clone());
                     hidden_deletions[side].push(deletion);
                 } else if put.create_revision < fork.split_revision {
@@ -111,7 +111,7 @@ impl Comparison {
 
     /// Whether a compaction hides if this side has changed the key since the fork.
     pub fn is_in_doubt(&self, difference: &Difference, side: usize) -> bool {
-        let may_be_shared = |change: &Change| (1..self.first_own[side]).contains(&change.revision);
+        let may_be_shared = |change: &SideChange| (1..self.first_own[side]).contains(&change.revision);
         difference.is_doubtful
             || (difference.is_conflict() && difference.last[side].as_ref().is_some_and(may_be_shared))
     }
@@ -141,10 +141,10 @@ fn estimated_fork(logs: &[Log; 2], now: &[Keys; 2]) -> Fork {
     let first_own = |side: usize| {
         let other = &logs[1 - side];
         // A compaction would have kept the change, or a later one of its key.
-        let has_no_later = |change: &Change| {
+        let has_no_later = |change: &SideChange| {
             now[1 - side].get(&*change.key).is_some_and(|last| last.revision <= change.revision)
         };
-        let is_own = |change: &&Change| {
+        let is_own = |change: &&SideChange| {
             let would_be_kept = change.revision > other.compact_revision || has_no_later(change);
             would_be_kept && !other.contains(change)
         };
@@ -175,19 +175,19 @@ fn double_locks(now: &[Keys; 2]) -> Vec<DoubleLock> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::log::{Put, digest_of};
+    use super::super::log::{SidePut, digest_of};
     use super::*;
 
     /// The log of writes such as `k=v`, and `k` for a deletion, which begin at revision 2.
     fn log(writes: &str, compact_revision: i64) -> Log {
-        let mut changes: Vec<Change> = Vec::new();
+        let mut changes: Vec<SideChange> = Vec::new();
         for (write, revision) in writes.split(' ').zip(2..) {
             let (key, value) = write.split_once('=').map_or((write, None), |(key, value)| (key, Some(value)));
             let before = changes.iter().rfind(|it| &*it.key == key.as_bytes()).and_then(|it| it.put);
             let create_revision = before.map_or(revision, |put| put.create_revision);
             let put =
-                value.map(|value| Put { create_revision, lease: 0, digest: digest_of(value.as_bytes()) });
-            changes.push(Change { key: key.as_bytes().into(), revision, put });
+                value.map(|value| SidePut { create_revision, lease: 0, digest: digest_of(value.as_bytes()) });
+            changes.push(SideChange { key: key.as_bytes().into(), revision, put });
         }
 
         let whole = Log::new(changes.len() as i64 + 1, 0, changes);

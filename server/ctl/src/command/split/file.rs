@@ -26,27 +26,27 @@ const LINE_BYTES_MAX: u64 = 1 << 28;
 #[serde(rename_all = "snake_case")]
 enum Line {
     HoldfastSplit { format: u32 },
-    Sides(Header),
+    Sides(ChangesHeader),
     Change(SavedChange),
     Sha256(String),
 }
 
 /// What identifies the side that stays, and what the changes do not include.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Header {
+pub struct ChangesHeader {
     pub description: String,
     pub cluster_id: u64,
     pub member_ids: Vec<u64>,
     pub going_member_ids: Vec<u64>,
     pub revision: i64,
     /// Its last change. `None`: it has none.
-    pub mark: Option<Mark>,
+    pub mark: Option<SideMark>,
     /// Sentences about users and roles, and about what the comparison may lack.
     pub notes: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct SideMark {
     pub key: Text,
     pub revision: i64,
     /// `None`: a deletion.
@@ -98,7 +98,7 @@ impl TryFrom<Encoded> for Text {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub enum ChangesFileError {
     #[error("{}", error_text(.0))]
     Io(#[from] io::Error),
     #[error("it is not a file of `split save`")]
@@ -114,15 +114,15 @@ pub enum FileError {
 }
 
 /// A file that only its owner can read, and that gets its name when it is complete.
-pub struct Writer {
+pub struct ChangesWriter {
     file: BufWriter<NamedTempFile>,
     hash: Context,
 }
 
-impl Writer {
-    pub fn create(path: &Path, header: Header) -> io::Result<Writer> {
+impl ChangesWriter {
+    pub fn create(path: &Path, header: ChangesHeader) -> io::Result<ChangesWriter> {
         let file = BufWriter::new(NamedTempFile::new_in(directory_of(path))?);
-        let mut writer = Writer { file, hash: Context::new(&SHA256) };
+        let mut writer = ChangesWriter { file, hash: Context::new(&SHA256) };
         writer.write(&Line::HoldfastSplit { format: FORMAT })?;
         writer.write(&Line::Sides(header))?;
         Ok(writer)
@@ -157,7 +157,7 @@ fn hex(hash: &Context) -> String {
 }
 
 /// Reads and checks a whole file.
-pub fn read(path: &Path) -> Result<(Header, Vec<SavedChange>), FileError> {
+pub fn read(path: &Path) -> Result<(ChangesHeader, Vec<SavedChange>), ChangesFileError> {
     let mut file = BufReader::new(File::open(path)?);
     let mut hash = Context::new(&SHA256);
     let mut header = None;
@@ -170,26 +170,26 @@ pub fn read(path: &Path) -> Result<(Header, Vec<SavedChange>), FileError> {
         let line = match decoder.read_line(file.by_ref().take(LINE_BYTES_MAX)) {
             Ok(line) => line,
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error.into()),
-            Err(_) if number == 1 => return Err(FileError::NoHeader),
-            Err(_) if file.fill_buf()?.is_empty() => return Err(FileError::Cut),
-            Err(_) => return Err(FileError::Line(number)),
+            Err(_) if number == 1 => return Err(ChangesFileError::NoHeader),
+            Err(_) if file.fill_buf()?.is_empty() => return Err(ChangesFileError::Cut),
+            Err(_) => return Err(ChangesFileError::Line(number)),
         };
         let follows =
             |change: &SavedChange| changes.last().map_or(&[][..], |last| &last.key.0) < &change.key.0[..];
 
         match (number, serde_json::from_str(&line)) {
             (1, Ok(Line::HoldfastSplit { format: FORMAT })) => {}
-            (1, Ok(Line::HoldfastSplit { format })) => return Err(FileError::LaterFormat(format)),
-            (1, _) => return Err(FileError::NoHeader),
+            (1, Ok(Line::HoldfastSplit { format })) => return Err(ChangesFileError::LaterFormat(format)),
+            (1, _) => return Err(ChangesFileError::NoHeader),
             (2, Ok(Line::Sides(sides))) => header = Some(sides),
             (3.., Ok(Line::Change(change))) if follows(&change) => changes.push(change),
             (3.., Ok(Line::Sha256(sum))) => {
                 let is_intact =
                     sum == hex(&hash) && decoder.read_line(file.take(1)).is_ok_and(|rest| rest.is_empty());
-                return Ok((header.filter(|_| is_intact).ok_or(FileError::Checksum)?, changes));
+                return Ok((header.filter(|_| is_intact).ok_or(ChangesFileError::Checksum)?, changes));
             }
-            _ if !line.ends_with('\n') => return Err(FileError::Cut),
-            _ => return Err(FileError::Line(number)),
+            _ if !line.ends_with('\n') => return Err(ChangesFileError::Cut),
+            _ => return Err(ChangesFileError::Line(number)),
         }
         hash.update(line.as_bytes());
     }

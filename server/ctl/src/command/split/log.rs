@@ -14,16 +14,16 @@ pub type Digest = [u8; 16];
 
 /// A put or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Change {
+pub struct SideChange {
     pub key: Key,
     /// 0: a deletion that a compaction has removed.
     pub revision: i64,
     /// `None`: a deletion.
-    pub put: Option<Put>,
+    pub put: Option<SidePut>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Put {
+pub struct SidePut {
     pub create_revision: i64,
     pub lease: i64,
     pub digest: Digest,
@@ -36,24 +36,24 @@ pub struct Log {
     /// 0: never compacted.
     pub compact_revision: i64,
     /// Shape: sorted by revision, then by key.
-    pub changes: Vec<Change>,
+    pub changes: Vec<SideChange>,
 }
 
 /// The last change of each key.
-pub type Keys<'a> = HashMap<&'a [u8], &'a Change>;
+pub type Keys<'a> = HashMap<&'a [u8], &'a SideChange>;
 
 pub fn digest_of(value: &[u8]) -> Digest {
     *digest(&SHA256, value).as_ref().first_chunk().expect("SHA-256 has 32 bytes")
 }
 
-impl Change {
-    pub fn of(kv: &KeyValue) -> Change {
-        let put = (kv.create_revision != 0).then(|| Put {
+impl SideChange {
+    pub fn of(kv: &KeyValue) -> SideChange {
+        let put = (kv.create_revision != 0).then(|| SidePut {
             create_revision: kv.create_revision,
             lease: kv.lease.0,
             digest: digest_of(&kv.value),
         });
-        Change { key: kv.key.clone(), revision: kv.mod_revision, put }
+        SideChange { key: kv.key.clone(), revision: kv.mod_revision, put }
     }
 
     /// The value and the lease that the key has afterwards.
@@ -67,16 +67,16 @@ impl Change {
 }
 
 impl Log {
-    pub fn new(revision: i64, compact_revision: i64, mut changes: Vec<Change>) -> Log {
+    pub fn new(revision: i64, compact_revision: i64, mut changes: Vec<SideChange>) -> Log {
         changes.sort_by(|one, other| (one.revision, &one.key).cmp(&(other.revision, &other.key)));
         Log { revision, compact_revision, changes }
     }
 
-    pub fn until(&self, revision: i64) -> &[Change] {
+    pub fn until(&self, revision: i64) -> &[SideChange] {
         &self.changes[..self.changes.partition_point(|change| change.revision <= revision)]
     }
 
-    pub fn after(&self, revision: i64) -> &[Change] {
+    pub fn after(&self, revision: i64) -> &[SideChange] {
         &self.changes[self.until(revision).len()..]
     }
 
@@ -84,17 +84,17 @@ impl Log {
         self.until(revision).iter().map(|change| (&*change.key, change)).collect()
     }
 
-    pub fn contains(&self, change: &Change) -> bool {
+    pub fn contains(&self, change: &SideChange) -> bool {
         let start =
             self.changes.partition_point(|it| (it.revision, &it.key) < (change.revision, &change.key));
-        let same_place = |it: &&Change| it.revision == change.revision && it.key == change.key;
+        let same_place = |it: &&SideChange| it.revision == change.revision && it.key == change.key;
         self.changes[start..].iter().take_while(same_place).any(|it| it == change)
     }
 }
 
 /// The holder of each lock and the leader of each election, by its name: the oldest key of its queue.
-pub fn holders<'a>(keys: &Keys<'a>) -> BTreeMap<&'a [u8], &'a Change> {
-    let created = |change: &Change| change.put.map(|put| put.create_revision);
+pub fn holders<'a>(keys: &Keys<'a>) -> BTreeMap<&'a [u8], &'a SideChange> {
+    let created = |change: &SideChange| change.put.map(|put| put.create_revision);
     let mut holders = BTreeMap::new();
     for (key, change) in keys {
         let Some(name) = lock_name(key, change.lease()) else { continue };

@@ -16,11 +16,11 @@ pub enum Fate {
     Overwritten,
     /// The cluster has the change, or has had it since the file was saved.
     Present,
-    LeftOut(Reason),
+    LeftOut(LeftOutReason),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum LeftOutReason {
     Lock,
     Lease,
     Conflict,
@@ -35,7 +35,7 @@ const COMPACTED_REMEDY: &str = "The cluster was compacted since the file was sav
                                 has applied this file, save a new one and apply that. Otherwise write the keys that \
                                 you want yourself; the file has their values.";
 
-pub struct Outcome<'a> {
+pub struct ApplyOutcome<'a> {
     pub changes: &'a [SavedChange],
     /// One for each change.
     pub fates: Vec<Fate>,
@@ -43,16 +43,16 @@ pub struct Outcome<'a> {
     pub is_dry_run: bool,
 }
 
-impl Reason {
+impl LeftOutReason {
     fn name_and_text(self) -> (&'static str, &'static str) {
         match self {
-            Reason::Lock => ("lock", "it belongs to a lock or an election"),
-            Reason::Lease => ("lease", "it has a lease on one of the sides"),
-            Reason::Conflict => ("conflict", "it is in conflict"),
-            Reason::InDoubt => ("in_doubt", "a compaction hides which side has changed it"),
-            Reason::Changed => ("changed", "it has changed since the file was saved"),
-            Reason::Compacted => ("compacted", "a compaction hides whether it was applied before"),
-            Reason::TooLarge => ("too_large", "it is too large for a request"),
+            LeftOutReason::Lock => ("lock", "it belongs to a lock or an election"),
+            LeftOutReason::Lease => ("lease", "it has a lease on one of the sides"),
+            LeftOutReason::Conflict => ("conflict", "it is in conflict"),
+            LeftOutReason::InDoubt => ("in_doubt", "a compaction hides which side has changed it"),
+            LeftOutReason::Changed => ("changed", "it has changed since the file was saved"),
+            LeftOutReason::Compacted => ("compacted", "a compaction hides whether it was applied before"),
+            LeftOutReason::TooLarge => ("too_large", "it is too large for a request"),
         }
     }
 }
@@ -62,7 +62,7 @@ pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-impl Outcome<'_> {
+impl ApplyOutcome<'_> {
     fn each(&self) -> impl Iterator<Item = (&SavedChange, Fate)> {
         self.changes.iter().zip(self.fates.iter().copied())
     }
@@ -72,7 +72,7 @@ impl Outcome<'_> {
     }
 }
 
-impl Printable for Outcome<'_> {
+impl Printable for ApplyOutcome<'_> {
     fn simple(&self, out: &mut Lines) {
         let [apply, overwrite, leave_out] = if self.is_dry_run {
             ["Would apply", "Would overwrite", "Would leave out"]
@@ -93,7 +93,7 @@ impl Printable for Outcome<'_> {
         }
         self.notes.iter().for_each(|note| out.raw(list_item(&printable(note))));
 
-        let hidden = self.count(Fate::LeftOut(Reason::Compacted));
+        let hidden = self.count(Fate::LeftOut(LeftOutReason::Compacted));
         let mut reservation = String::new();
         if hidden > 0 {
             out.raw(list_item(COMPACTED_REMEDY));

@@ -6,30 +6,30 @@ use tokio::join;
 
 use super::accounts;
 use super::comparison::Comparison;
-use super::log::{Change, Log};
-use super::origin::{Kind, Origin};
+use super::log::{Log, SideChange};
+use super::origin::{OriginKind, SplitOrigin};
 use super::running;
-use super::source::{Source, Store};
-use super::stopped::{self, Directory};
-use super::unread::{self, Unread};
+use super::source::{SideSource, SideStore};
+use super::stopped::{self, StoppedSide};
+use super::unread::{self, UnreadEndpoint};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::exit::Exit;
 
-pub enum Found {
+pub enum FoundSides {
     /// The description of the only history.
     One(String),
-    Two(Box<[Source; 2]>),
+    Two(Box<[SideSource; 2]>),
 }
 
 /// Two sides that have been compared.
 pub struct Pair {
-    pub sources: [Source; 2],
+    pub sources: [SideSource; 2],
     pub logs: [Log; 2],
     pub comparison: Comparison,
     /// The time of the last change that both sides have.
     pub shared_ms: Option<i64>,
-    pub origin: Option<Origin>,
+    pub origin: Option<SplitOrigin>,
 }
 
 /// Also returns the named endpoints that cannot be read.
@@ -37,8 +37,8 @@ pub struct Pair {
 pub async fn find(
     parsed: &ParsedArgs,
     client: Option<Client>,
-    directories: Vec<Directory>,
-) -> Result<(Found, Vec<Unread>), Exit> {
+    directories: Vec<StoppedSide>,
+) -> Result<(FoundSides, Vec<UnreadEndpoint>), Exit> {
     let timeouts = globals::timeouts(parsed);
     let stopped = stopped::sources(directories);
     let (mut sides, unread) = match &client {
@@ -53,7 +53,7 @@ pub async fn find(
     let descriptions =
         sides.iter().map(|side| side.describe()).chain(stopped.iter().map(|it| it.description.clone()));
     match &descriptions.collect::<Vec<_>>()[..] {
-        [only] => return Ok((Found::One(only.clone()), unread)),
+        [only] => return Ok((FoundSides::One(only.clone()), unread)),
         [_, _] => {}
         all => {
             return Err(Exit::error(format!(
@@ -72,7 +72,7 @@ pub async fn find(
         }
     }
     sources.extend(stopped);
-    Ok((Found::Two(sources.try_into().ok().expect("there are two descriptions")), unread))
+    Ok((FoundSides::Two(sources.try_into().ok().expect("there are two descriptions")), unread))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +83,7 @@ pub async fn find(
 pub struct AccountsUnknown(Exit);
 
 impl Pair {
-    pub async fn compare(sources: [Source; 2]) -> Result<Pair, Exit> {
+    pub async fn compare(sources: [SideSource; 2]) -> Result<Pair, Exit> {
         // One after the other, since the work for one side would use up the timeouts of the other's requests.
         let logs = [sources[0].log().await?, sources[1].log().await?];
         let mut comparison = Comparison::of(&logs, i64::MAX);
@@ -94,12 +94,12 @@ impl Pair {
         // A restored side has no stamps from before its backup.
         let mut shared_ms = None;
         for (source, log) in sources.iter().zip(&logs) {
-            let last: Vec<&Change> = log.until(comparison.shared_revision).last().into_iter().collect();
+            let last: Vec<&SideChange> = log.until(comparison.shared_revision).last().into_iter().collect();
             let stamps = source.stamps(&last).await.unwrap_or_default();
             shared_ms = shared_ms.max(stamps.first().map(|stamp| stamp.unix_ms).filter(|ms| *ms != 0));
         }
 
-        let origin = Origin::find(&sources, shared_ms);
+        let origin = SplitOrigin::find(&sources, shared_ms);
         let mut pair = Pair { sources, logs, comparison, shared_ms, origin };
         if pair.lagging_side().is_none() {
             pair.settle_doubts(0).await;
@@ -113,11 +113,11 @@ impl Pair {
         let Some(origin) = &self.origin else { return };
         let comparison = &self.comparison;
         let doubtful = comparison.differences.iter().filter(|it| comparison.is_in_doubt(it, side));
-        let doubtful: Vec<&Change> = doubtful.filter_map(|it| it.last[side].as_ref()).collect();
+        let doubtful: Vec<&SideChange> = doubtful.filter_map(|it| it.last[side].as_ref()).collect();
 
         // Without stamps, the doubts remain.
         let stamps = self.sources[side].stamps(&doubtful).await.unwrap_or_default();
-        let is_later = |(_, stamp): &(&&Change, &Stamp)| stamp.unix_ms >= origin.at_ms;
+        let is_later = |(_, stamp): &(&&SideChange, &Stamp)| stamp.unix_ms >= origin.at_ms;
         let first_own =
             doubtful.iter().zip(&stamps).filter(is_later).map(|(change, _)| change.revision).min();
 
@@ -147,12 +147,12 @@ impl Pair {
 
             // The first start of a member that has founded or joined the cluster looks like the start of a side.
             let has_left = self.origin.as_ref().is_some_and(|origin| match origin.kind {
-                Kind::Forced => true,
-                Kind::Restored => origin.side != side,
-                Kind::Empty => false,
+                OriginKind::Forced => true,
+                OriginKind::Restored => origin.side != side,
+                OriginKind::Empty => false,
             });
             let has_own_writes = self.comparison.first_own[side] <= own.revision;
-            let is_behind = matches!(own.store, Store::Stopped(_)) && own.revision <= other.revision;
+            let is_behind = matches!(own.store, SideStore::Stopped(_)) && own.revision <= other.revision;
             is_member && is_behind && !has_left && !has_own_writes
         })
     }
@@ -175,8 +175,8 @@ impl Pair {
 }
 
 /// The first revision among some equal changes that each side has made by itself, as different stamps show.
-async fn first_made_twice(sources: &[Source; 2], equal: &[Change]) -> Option<i64> {
-    let is_made_twice = async |change: &Change| {
+async fn first_made_twice(sources: &[SideSource; 2], equal: &[SideChange]) -> Option<i64> {
+    let is_made_twice = async |change: &SideChange| {
         let mut recorded = Vec::new();
         for source in sources {
             let stamps = source.stamps(&[change]).await.unwrap_or_default();

@@ -9,10 +9,10 @@ use holdfast_api::proto::holdfast::v1::stamp::Lack;
 use holdfast_incident::words::{date_and_time, lease, printable};
 
 use super::comparison::{Difference, DoubleLock};
-use super::log::Change;
+use super::log::SideChange;
 use super::outcome::count;
 use super::pair::Pair;
-use super::unread::Unread;
+use super::unread::UnreadEndpoint;
 use crate::go::json::{Object, list, string};
 use crate::output::json_bytes::with_bytes;
 use crate::output::{Lines, Printable, Style, Unsupported};
@@ -25,15 +25,15 @@ const SIDES: [&str; 2] = ["side A", "side B"];
 /// The answer if all that was read has one history.
 pub struct NoSplit<'a> {
     pub description: String,
-    pub unread: &'a [Unread],
+    pub unread: &'a [UnreadEndpoint],
 }
 
 pub struct SplitReport<'a> {
     pair: &'a Pair,
-    unread: &'a [Unread],
+    unread: &'a [UnreadEndpoint],
     /// The number of entries that each list shows.
     limit: usize,
-    writes: [Vec<&'a Change>; 2],
+    writes: [Vec<&'a SideChange>; 2],
     conflicts: Vec<&'a Difference>,
     /// The stamps of the revisions that are shown.
     stamps: [HashMap<i64, Stamp>; 2],
@@ -70,22 +70,22 @@ impl Printable for NoSplit<'_> {
     }
 }
 
-fn list_unread(out: &mut Lines, unread: &[Unread]) {
+fn list_unread(out: &mut Lines, unread: &[UnreadEndpoint]) {
     if !unread.is_empty() {
         out.line(format!("\nEndpoints that could not be read: {}", unread.len()));
         unread.iter().for_each(|it| out.raw(list_item(&it.describe())));
     }
 }
 
-fn with_unread(object: Object, unread: &[Unread]) -> Object {
-    object.raw("unread_endpoints", list(unread.iter().map(Unread::json)))
+fn with_unread(object: Object, unread: &[UnreadEndpoint]) -> Object {
+    object.raw("unread_endpoints", list(unread.iter().map(UnreadEndpoint::json)))
 }
 
 impl<'a> SplitReport<'a> {
     /// Reads the stamps of what is shown, and the users and roles.
-    pub async fn read(pair: &'a Pair, unread: &'a [Unread], limit: usize) -> SplitReport<'a> {
+    pub async fn read(pair: &'a Pair, unread: &'a [UnreadEndpoint], limit: usize) -> SplitReport<'a> {
         let comparison = &pair.comparison;
-        let writes = [0, 1].map(|side| -> Vec<&Change> {
+        let writes = [0, 1].map(|side| -> Vec<&SideChange> {
             let known = pair.logs[side].after(comparison.shared_revision);
             comparison.hidden_deletions[side].iter().chain(known).collect()
         });
@@ -95,7 +95,7 @@ impl<'a> SplitReport<'a> {
         let mut doubts = pair.doubts();
         let mut stamps = [HashMap::new(), HashMap::new()];
         for (side, source) in pair.sources.iter().enumerate() {
-            let mut shown: Vec<&Change> = writes[side].iter().copied().take(limit).collect();
+            let mut shown: Vec<&SideChange> = writes[side].iter().copied().take(limit).collect();
             shown.extend(conflicts.iter().take(limit).filter_map(|it| it.last[side].as_ref()));
             shown.extend(comparison.double_locks.iter().take(limit).map(|lock| &lock.holders[side]));
             shown.retain(|change| change.revision != 0);
@@ -139,11 +139,11 @@ impl<'a> SplitReport<'a> {
         vec![fork, cause]
     }
 
-    fn stamp(&self, side: usize, change: &Change) -> Stamp {
+    fn stamp(&self, side: usize, change: &SideChange) -> Stamp {
         self.stamps[side].get(&change.revision).cloned().unwrap_or_default()
     }
 
-    fn line(&self, side: usize, change: &Change) -> String {
+    fn line(&self, side: usize, change: &SideChange) -> String {
         let revision = if change.revision == 0 { "?".to_owned() } else { change.revision.to_string() };
         let operation = if change.put.is_some() { "PUT" } else { "DELETE" };
         let with_lease = if change.lease() == 0 { "" } else { " with a lease" };
@@ -152,7 +152,7 @@ impl<'a> SplitReport<'a> {
     }
 
     /// Lines about a key or a lock, with its change on each side.
-    fn both_lines(&self, name: &[u8], changes: [Option<&Change>; 2]) -> String {
+    fn both_lines(&self, name: &[u8], changes: [Option<&SideChange>; 2]) -> String {
         let [first, second] = [0, 1].map(|side| match changes[side] {
             Some(change) => self.line(side, change),
             None => "lacks it, and a compaction hides whether it was deleted".to_owned(),
@@ -168,7 +168,7 @@ impl<'a> SplitReport<'a> {
         }
     }
 
-    fn change_json(&self, side: usize, change: &Change) -> Object {
+    fn change_json(&self, side: usize, change: &SideChange) -> Object {
         let object = with_bytes(Object::new(), "key", &change.key)
             .text("operation", if change.put.is_some() { "put" } else { "delete" })
             .number("revision", change.revision)
@@ -191,7 +191,7 @@ impl<'a> SplitReport<'a> {
             .raw("writes", list(self.writes[side].iter().map(|change| self.change_json(side, change))))
     }
 
-    fn both_json(&self, mut object: Object, changes: [Option<&Change>; 2]) -> Object {
+    fn both_json(&self, mut object: Object, changes: [Option<&SideChange>; 2]) -> Object {
         for (side, change) in changes.into_iter().enumerate() {
             object = object.object(LETTERS[side], change.map(|change| self.change_json(side, change)));
         }

@@ -12,8 +12,8 @@ use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::Event;
 use tokio::time::{Instant, sleep};
 
-use super::log::Change;
-use super::source::{Progress, Source, Store};
+use super::log::SideChange;
+use super::source::{SideSource, SideStore, TaskProgress};
 use super::unread::with_login_advice;
 use crate::exit::Exit;
 use crate::read::history::follow;
@@ -37,7 +37,7 @@ pub struct Running {
 }
 
 /// The side as a source. `client` has the user's settings.
-pub async fn source(side: &ConnectedSide, client: &Client, timeout: Duration) -> Result<Source, Exit> {
+pub async fn source(side: &ConnectedSide, client: &Client, timeout: Duration) -> Result<SideSource, Exit> {
     let best = side.best(client);
     if !best.serves_keys() {
         return Err(Exit::error(format!(
@@ -60,7 +60,7 @@ pub async fn source(side: &ConnectedSide, client: &Client, timeout: Duration) ->
             plain(best.probe.endpoint.as_bytes())
         )
     });
-    Ok(Source {
+    Ok(SideSource {
         description: side.describe(),
         places,
         cluster_id: best.header.cluster_id,
@@ -68,7 +68,7 @@ pub async fn source(side: &ConnectedSide, client: &Client, timeout: Duration) ->
         revision: best.revision(),
         timelines,
         doubts: doubt.into_iter().collect(),
-        store: Store::Running(running),
+        store: SideStore::Running(running),
     })
 }
 
@@ -171,9 +171,9 @@ impl Running {
         }
     }
 
-    pub async fn stamps(&self, changes: &[&Change]) -> Result<Vec<Stamp>, Exit> {
+    pub async fn stamps(&self, changes: &[&SideChange]) -> Result<Vec<Stamp>, Exit> {
         let reader = StampReader { client: &self.client, range: &all_keys(), timeout: self.timeout };
-        let progress = Progress::new("authors read".to_owned());
+        let progress = TaskProgress::new("authors read".to_owned());
         let mut all = Vec::new();
         for step in changes.chunks(STAMPS_STEP) {
             let wanted = step.iter().map(|change| stamps::change(&change.key, change.revision));

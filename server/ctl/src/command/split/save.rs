@@ -8,34 +8,34 @@ use holdfast_api::go::system::error_text;
 use holdfast_core::base::KeyValue;
 
 use super::comparison::Difference;
-use super::file::{Header, Mark, SavedChange, Text, Writer};
-use super::log::Change;
+use super::file::{ChangesHeader, ChangesWriter, SavedChange, SideMark, Text};
+use super::log::SideChange;
 use super::outcome::count;
 use super::pair::Pair;
-use super::source::Progress;
-use super::unread::Unread;
+use super::source::TaskProgress;
+use super::unread::UnreadEndpoint;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print, print_line};
 use crate::screen::list_item;
 
-pub async fn write(pair: &Pair, going: usize, unread: &[Unread], path: &Path) -> CommandResult {
+pub async fn write(pair: &Pair, going: usize, unread: &[UnreadEndpoint], path: &Path) -> CommandResult {
     let failed = |error: io::Error| Exit::error(format!("write {}: {}", path.display(), error_text(&error)));
     let header = header(pair, going, unread).await;
-    let mut writer = Writer::create(path, header.clone()).map_err(failed)?;
+    let mut writer = ChangesWriter::create(path, header.clone()).map_err(failed)?;
 
     // If a key that only the other side has is in doubt, this side may have deleted it.
     let comparison = &pair.comparison;
     let own_change = |it: &Difference| {
-        let deletion = || Change { key: it.key().clone(), revision: 0, put: None };
+        let deletion = || SideChange { key: it.key().clone(), revision: 0, put: None };
         it.last[going].clone().or_else(|| it.is_doubtful.then(deletion))
     };
-    let own: Vec<(Change, &Difference)> =
+    let own: Vec<(SideChange, &Difference)> =
         comparison.differences.iter().filter_map(|it| Some((own_change(it)?, it))).collect();
     let puts = pair.logs[going].changes.iter().filter(|change| change.put.is_some());
     let leases: HashMap<&[u8], i64> = puts.map(|put| (&*put.key, put.lease())).collect();
 
     // Keys arrive in their order. The deletions between them are written on the way.
-    let progress = Progress::new("changes saved".to_owned());
+    let progress = TaskProgress::new("changes saved".to_owned());
     let mut rest = own.iter().peekable();
     let mut write_until = |kv: Option<&KeyValue>| -> io::Result<()> {
         while let Some((change, difference)) = rest.next_if(|(it, _)| kv.is_none_or(|kv| it.key <= kv.key)) {
@@ -71,7 +71,7 @@ pub async fn write(pair: &Pair, going: usize, unread: &[Unread], path: &Path) ->
     header.notes.iter().try_for_each(|note| print(list_item(note).as_bytes()))
 }
 
-async fn header(pair: &Pair, going: usize, unread: &[Unread]) -> Header {
+async fn header(pair: &Pair, going: usize, unread: &[UnreadEndpoint]) -> ChangesHeader {
     let mut names = ["the side that stays"; 2];
     names[going] = "the side that goes";
     let mut notes = pair.account_differences(names).await.unwrap_or_else(|doubt| vec![doubt.to_string()]);
@@ -79,7 +79,7 @@ async fn header(pair: &Pair, going: usize, unread: &[Unread]) -> Header {
     notes.extend(unread.iter().map(|it| format!("The comparison could not read {}.", it.describe())));
 
     let staying = &pair.sources[1 - going];
-    Header {
+    ChangesHeader {
         description: staying.description.clone(),
         cluster_id: staying.cluster_id,
         member_ids: staying.member_ids(),
@@ -90,8 +90,8 @@ async fn header(pair: &Pair, going: usize, unread: &[Unread]) -> Header {
     }
 }
 
-pub fn mark(change: &Change) -> Mark {
-    Mark {
+pub fn mark(change: &SideChange) -> SideMark {
+    SideMark {
         key: Text(change.key.to_vec()),
         revision: change.revision,
         digest: change.put.map(|put| put.digest),

@@ -8,9 +8,9 @@ use holdfast_core::base::KeyValue;
 use holdfast_incident::Timeline;
 
 use super::accounts::Accounts;
-use super::log::{Change, Log};
+use super::log::{Log, SideChange};
 use super::running::Running;
-use super::stopped::Directory;
+use super::stopped::StoppedSide;
 use crate::cluster::witness::is_same_address;
 use crate::exit::Exit;
 use crate::output::print_error_line;
@@ -18,7 +18,7 @@ use crate::output::print_error_line;
 /// Whole lines are printed, because the output may go to a log.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-pub struct Source {
+pub struct SideSource {
     pub description: String,
     /// Its endpoints or directories.
     pub places: Vec<String>,
@@ -30,26 +30,26 @@ pub struct Source {
     pub timelines: Vec<Timeline>,
     /// Sentences about what may be missing or wrong in its data.
     pub doubts: Vec<String>,
-    pub store: Store,
+    pub store: SideStore,
 }
 
-pub enum Store {
+pub enum SideStore {
     Running(Running),
-    Stopped(Box<Directory>),
+    Stopped(Box<StoppedSide>),
 }
 
 /// Counts the steps of a long task, and reports them on standard error.
-pub struct Progress {
+pub struct TaskProgress {
     what: String,
     count: Cell<u64>,
     reported: Cell<Instant>,
 }
 
-impl Source {
+impl SideSource {
     pub fn is_named(&self, name: &str) -> bool {
         let is_same = |place: &String| match self.store {
-            Store::Running(_) => is_same_address(place, name),
-            Store::Stopped(_) => std::fs::canonicalize(place)
+            SideStore::Running(_) => is_same_address(place, name),
+            SideStore::Stopped(_) => std::fs::canonicalize(place)
                 .is_ok_and(|one| std::fs::canonicalize(name).is_ok_and(|it| it == one)),
         };
         self.places.iter().any(is_same)
@@ -60,16 +60,16 @@ impl Source {
     }
 
     pub async fn log(&self) -> Result<Log, Exit> {
-        let progress = Progress::new(format!("changes read from {}", self.places[0].escape_debug()));
+        let progress = TaskProgress::new(format!("changes read from {}", self.places[0].escape_debug()));
         let mut changes = Vec::new();
         let mut add = |kv: &KeyValue| {
-            changes.push(Change::of(kv));
+            changes.push(SideChange::of(kv));
             progress.add(1);
         };
 
         let compact_revision = match &self.store {
-            Store::Running(running) => running.visit_log(self.revision, &mut add).await?,
-            Store::Stopped(directory) => directory.visit_log(&mut add),
+            SideStore::Running(running) => running.visit_log(self.revision, &mut add).await?,
+            SideStore::Stopped(directory) => directory.visit_log(&mut add),
         };
         Ok(Log::new(self.revision, compact_revision, changes))
     }
@@ -82,8 +82,8 @@ impl Source {
         visit: &mut dyn FnMut(&KeyValue),
     ) -> Result<(), Exit> {
         match &self.store {
-            Store::Running(running) => running.visit_keys(first, Some(last), self.revision, visit).await,
-            Store::Stopped(directory) => {
+            SideStore::Running(running) => running.visit_keys(first, Some(last), self.revision, visit).await,
+            SideStore::Stopped(directory) => {
                 directory.visit_keys(self.revision, &mut |kv| {
                     if (first..=last).contains(&&*kv.key) {
                         visit(kv);
@@ -95,25 +95,27 @@ impl Source {
     }
 
     /// The stamp of each change.
-    pub async fn stamps(&self, changes: &[&Change]) -> Result<Vec<Stamp>, Exit> {
+    pub async fn stamps(&self, changes: &[&SideChange]) -> Result<Vec<Stamp>, Exit> {
         match &self.store {
-            Store::Running(running) => running.stamps(changes).await,
-            Store::Stopped(directory) => Ok(changes.iter().map(|change| directory.stamp(change)).collect()),
+            SideStore::Running(running) => running.stamps(changes).await,
+            SideStore::Stopped(directory) => {
+                Ok(changes.iter().map(|change| directory.stamp(change)).collect())
+            }
         }
     }
 
     pub async fn accounts(&self) -> Result<Accounts, Exit> {
         match &self.store {
-            Store::Running(running) => Ok(Accounts::read(running).await?),
-            Store::Stopped(directory) => Ok(Accounts::of(directory.state.auth.backup())),
+            SideStore::Running(running) => Ok(Accounts::read(running).await?),
+            SideStore::Stopped(directory) => Ok(Accounts::of(directory.state.auth.backup())),
         }
     }
 }
 
-impl Progress {
+impl TaskProgress {
     /// `what`: the words after the number.
-    pub fn new(what: String) -> Progress {
-        Progress { what, count: Cell::new(0), reported: Cell::new(Instant::now()) }
+    pub fn new(what: String) -> TaskProgress {
+        TaskProgress { what, count: Cell::new(0), reported: Cell::new(Instant::now()) }
     }
 
     pub fn add(&self, count: usize) {

@@ -12,12 +12,12 @@ use holdfast_core::state::State;
 use holdfast_core::wal::Identity;
 use holdfast_incident::Timeline;
 
-use super::log::Change;
-use super::source::{Source, Store};
+use super::log::SideChange;
+use super::source::{SideSource, SideStore};
 use crate::screen::plain;
 
 /// The data of a stopped member.
-pub struct Directory {
+pub struct StoppedSide {
     pub path: String,
     pub owner: Identity,
     pub state: State,
@@ -29,9 +29,9 @@ pub struct Directory {
 }
 
 /// Sorts directories into sides. Each side is read from the one with the most changes.
-pub(super) fn sources(mut directories: Vec<Directory>) -> Vec<Source> {
+pub(super) fn sources(mut directories: Vec<StoppedSide>) -> Vec<SideSource> {
     directories.sort_by_key(|directory| Reverse(directory.revision));
-    let mut sides: Vec<Vec<Directory>> = Vec::new();
+    let mut sides: Vec<Vec<StoppedSide>> = Vec::new();
     for directory in directories {
         match sides.iter_mut().find(|side| side.iter().all(|other| directory.follows(other))) {
             Some(side) => side.push(directory),
@@ -43,7 +43,7 @@ pub(super) fn sources(mut directories: Vec<Directory>) -> Vec<Source> {
     sides.into_iter().map(source).collect()
 }
 
-fn source(mut side: Vec<Directory>) -> Source {
+fn source(mut side: Vec<StoppedSide>) -> SideSource {
     let places: Vec<String> = side.iter().map(|directory| directory.path.clone()).collect();
     let timelines = side.iter_mut().filter_map(|directory| directory.timeline.take()).collect();
     let mut newest = side.swap_remove(0);
@@ -57,7 +57,7 @@ fn source(mut side: Vec<Directory>) -> Source {
     }
 
     let cluster_id = newest.owner.cluster_id.0;
-    Source {
+    SideSource {
         description: format!("{names} (cluster {cluster_id:x}, stopped, revision {})", newest.revision),
         places,
         cluster_id,
@@ -65,24 +65,24 @@ fn source(mut side: Vec<Directory>) -> Source {
         revision: newest.revision,
         timelines,
         doubts,
-        store: Store::Stopped(Box::new(newest)),
+        store: SideStore::Stopped(Box::new(newest)),
     }
 }
 
-impl Directory {
+impl StoppedSide {
     fn members(&self) -> Vec<(u64, String)> {
         self.state.members.iter().map(|member| (member.id.0, member.name.clone())).collect()
     }
 
     /// Whether this is another member of the cluster of `newer`, and has nothing which that lacks.
-    fn follows(&self, newer: &Directory) -> bool {
-        let last_changes = |directory: &Directory| -> Vec<Change> {
+    fn follows(&self, newer: &StoppedSide) -> bool {
+        let last_changes = |directory: &StoppedSide| -> Vec<SideChange> {
             let records = directory.state.kv.history(self.revision, 0);
-            records.take_while(|it| it.main == self.revision).map(|it| Change::of(&it.to_kv())).collect()
+            records.take_while(|it| it.main == self.revision).map(|it| SideChange::of(&it.to_kv())).collect()
         };
-        let is_compacted = |directory: &Directory| directory.state.kv.compact_revision() >= self.revision;
+        let is_compacted = |directory: &StoppedSide| directory.state.kv.compact_revision() >= self.revision;
         let lists =
-            |one: &Directory, other: &Directory| one.state.members.get(other.owner.member_id).is_some();
+            |one: &StoppedSide, other: &StoppedSide| one.state.members.get(other.owner.member_id).is_some();
 
         self.owner.cluster_id == newer.owner.cluster_id
             && self.owner.member_id != newer.owner.member_id
@@ -119,7 +119,7 @@ impl Directory {
         }
     }
 
-    pub(super) fn stamp(&self, change: &Change) -> Stamp {
+    pub(super) fn stamp(&self, change: &SideChange) -> Stamp {
         let stamp = match stamp_of(&self.state, &change.key, Revision(change.revision)) {
             Ok(stamp) => stamp,
             Err(NoStamp::NotRecorded) => return Stamp { lack: Lack::NotRecorded.into(), ..Stamp::default() },

@@ -4,29 +4,29 @@ use holdfast_client::{CallError, Client};
 use holdfast_incident::words::printable;
 
 use crate::cluster::probe::{Probe, ProbeError};
-use crate::exit::{Code, Exit};
+use crate::exit::{Exit, ExitKind};
 use crate::go::json::Object;
 use crate::read::Timeouts;
-use crate::read::observer::Observer;
+use crate::read::observer::ClusterReader;
 use crate::read::side::ConnectedSide;
 
 const LOGIN_ADVICE: &str =
     "for a side without a leader, use a certificate of root, or its data directories with holdfastutl";
 
-pub struct Unread {
+pub struct UnreadEndpoint {
     endpoint: String,
     reason: String,
 }
 
-impl Unread {
+impl UnreadEndpoint {
     /// `None`: the endpoint was only found in a list of members.
-    fn of(probe: Probe, given: &[String]) -> Option<Unread> {
+    fn of(probe: Probe, given: &[String]) -> Option<UnreadEndpoint> {
         let Probe { endpoint, status, .. } = probe;
         let reason = match status.err().filter(|_| given.contains(&endpoint))? {
             error @ ProbeError::NoLeaderForLogin => format!("{error} ({LOGIN_ADVICE})"),
             error => error.to_string(),
         };
-        Some(Unread { endpoint, reason })
+        Some(UnreadEndpoint { endpoint, reason })
     }
 
     /// The endpoint with the reason.
@@ -44,23 +44,23 @@ impl Unread {
 pub async fn histories(
     client: &Client,
     timeouts: Timeouts,
-) -> Result<(Vec<ConnectedSide>, Vec<Unread>), Exit> {
-    let (sides, silent) = Observer::new(client.clone(), timeouts).histories().await?;
+) -> Result<(Vec<ConnectedSide>, Vec<UnreadEndpoint>), Exit> {
+    let (sides, silent) = ClusterReader::new(client.clone(), timeouts).histories().await?;
     let given = &client.config().endpoints;
-    Ok((sides, silent.into_iter().filter_map(|probe| Unread::of(probe, given)).collect()))
+    Ok((sides, silent.into_iter().filter_map(|probe| UnreadEndpoint::of(probe, given)).collect()))
 }
 
 /// The end of an error that these endpoints may have caused. It is empty if there are none.
-pub fn as_cause(unread: &[Unread]) -> String {
+pub fn as_cause(unread: &[UnreadEndpoint]) -> String {
     unread.iter().flat_map(|it| ["; cannot read ".to_owned(), it.describe()]).collect()
 }
 
 /// Adds advice to the error of a new client whose login has timed out.
 pub fn with_login_advice(exit: Exit) -> Exit {
-    if exit == Exit::new(Code::BadConnection, CallError::TimedOut) {
+    if exit == Exit::new(ExitKind::BadConnection, CallError::TimedOut) {
         let text =
             format!("{} (a login with a password needs a leader; {LOGIN_ADVICE})", CallError::TimedOut);
-        return Exit::new(Code::BadConnection, text);
+        return Exit::new(ExitKind::BadConnection, text);
     }
     exit
 }

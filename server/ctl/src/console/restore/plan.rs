@@ -6,12 +6,12 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use serde_json::{Value, json};
 
-use crate::console::past::Span;
+use crate::console::past::PrefixChanges;
 use crate::console::text::escaped;
 use crate::console::{Answer, Console, REQUESTS_AT_ONCE};
 use crate::read::diff;
 use crate::undo::commit::bytes_max;
-use crate::undo::{self, Action, CHANGED, LeaseUse, Step, Write};
+use crate::undo::{self, CHANGED, LeaseOfUndo, Step, UndoAction, Write};
 
 /// Number of keys that a list names. The others are counted.
 const LISTED_MAX: usize = 100;
@@ -79,9 +79,9 @@ struct Counts {
 impl Counts {
     fn add(&mut self, write: &Write) {
         match write.action() {
-            Action::Delete => self.deletes += 1,
-            Action::Create => self.creates += 1,
-            Action::Change => self.changes += 1,
+            UndoAction::Delete => self.deletes += 1,
+            UndoAction::Create => self.creates += 1,
+            UndoAction::Change => self.changes += 1,
         }
         self.bytes += write.bytes();
     }
@@ -92,7 +92,7 @@ impl Counts {
 }
 
 /// What a restore would do in the first page of a span: in any case, and to keys with leases if the user asks.
-pub async fn preview(console: &Console, span: &Span) -> Answer {
+pub async fn preview(console: &Console, span: &PrefixChanges) -> Answer {
     span.check_fixed()?;
     let page = span.first_page(console).await?;
     let mut plain = Counts::default();
@@ -110,7 +110,7 @@ pub async fn preview(console: &Console, span: &Span) -> Answer {
                     Some(lease_use) => leased.add(key, lease_use.reason()),
                     None => plain.add(&write),
                 }
-                lock_count += usize::from(write.lease_use == Some(LeaseUse::Lock));
+                lock_count += usize::from(write.lease_use == Some(LeaseOfUndo::Lock));
             }
         }
     }

@@ -34,7 +34,7 @@ const VALUE_BYTES_MAX: u64 = 64 << 20;
 const REVISIONS_MAX: i64 = 10_000;
 
 /// Reads a range of keys.
-pub struct Reader<'a> {
+pub struct RangeSampler<'a> {
     pub client: &'a Client,
     pub range: pb::RangeRequest,
     /// Timeout of each request.
@@ -43,7 +43,7 @@ pub struct Reader<'a> {
 
 /// Which keys and values were read.
 #[derive(Debug, Default)]
-pub struct Sample {
+pub struct KeySample {
     pub revision: i64,
     pub value_count: u64,
     /// The leases of the keys whose value was read. 0: no lease.
@@ -65,7 +65,7 @@ pub struct Changes {
     pub last_revision: i64,
 }
 
-impl Reader<'_> {
+impl RangeSampler<'_> {
     fn client(&self) -> Client {
         self.client.clone().until(Instant::now() + self.timeout)
     }
@@ -132,8 +132,8 @@ impl Reader<'_> {
     }
 
     /// Lists all keys at one revision. If that is compacted meanwhile, continues with the current one.
-    pub async fn keys(&self, prefixes: &mut Prefixes) -> Result<Sample, CallError> {
-        let mut sample = Sample::default();
+    pub async fn keys(&self, prefixes: &mut Prefixes) -> Result<KeySample, CallError> {
+        let mut sample = KeySample::default();
         let mut page = pb::RangeRequest { limit: PAGE_KEYS, keys_only: true, ..self.range.clone() };
         // One value of this many is read.
         let mut step = 0;

@@ -4,7 +4,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::Stamp;
 use holdfast_api::proto::holdfast::v1::author::Cause;
 use holdfast_client::Client;
-use holdfast_incident::why::Answer;
+use holdfast_incident::why::WhyAnswer;
 use holdfast_incident::words::date_and_time;
 
 use crate::go::json::Object;
@@ -38,7 +38,7 @@ impl Authorship {
     }
 
     /// Adds a sentence, and what is missing in it. `noun`: what the change is called.
-    pub fn add_to(&self, answer: &mut Answer, noun: &str) {
+    pub fn add_to(&self, answer: &mut WhyAnswer, noun: &str) {
         let change = format!("{noun} at revision {}", self.revision);
         let lack = words::lack(&self.stamp);
         let object = Object::new().text("change", noun).raw("revision", self.revision);

@@ -7,7 +7,7 @@ use holdfast_api::proto::holdfast::v1::author::Cause;
 use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::event::{LeaseEnd, shortened};
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::why::{self, WhyAnswer};
 use holdfast_incident::{Incident, words};
 
 use super::author::Authorship;
@@ -126,14 +126,14 @@ impl Inquiry<'_> {
         };
         let deletion = earlier.as_ref().and_then(|earlier| Deletion::last_of(&earlier.events));
         if deletion.is_none() && earlier.is_some_and(|earlier| earlier.compact_revision == 0) {
-            return (Answer::plain(exists), None);
+            return (WhyAnswer::plain(exists), None);
         }
         let incident = self.incident(deletion.iter().filter_map(|deletion| deletion.lease)).await.ok();
         let before = match (&deletion, &incident) {
             (Some(deletion), Some(incident)) => Some(self.explain_deletion(incident, deletion).await),
             (Some(deletion), None) => Some(self.explain_without_timelines(deletion).await.unwrap_or_else(|| {
                 let revision = deletion.revision;
-                Answer::plain(format!(
+                WhyAnswer::plain(format!(
                     "It was deleted at revision {revision}. The cause is unknown, because no timeline could be read."
                 ))
             })),
@@ -141,7 +141,7 @@ impl Inquiry<'_> {
             (None, None) => None,
         };
         let Some(mut answer) = before else {
-            let mut answer = Answer::plain(exists);
+            let mut answer = WhyAnswer::plain(exists);
             answer.gaps.push(format!(
                 "It was created at revision {created}. Whether it was deleted before is unknown."
             ));
@@ -184,7 +184,7 @@ impl Inquiry<'_> {
     }
 
     /// The answer from the latest lease that had the key at its end, before a revision.
-    fn explain_compacted(&self, incident: &Incident, before_revision: i64) -> Option<Answer> {
+    fn explain_compacted(&self, incident: &Incident, before_revision: i64) -> Option<WhyAnswer> {
         let key = shortened(self.key);
         let end = why::ended_leases(incident)
             .into_iter()
@@ -202,7 +202,7 @@ impl Inquiry<'_> {
         Some(answer)
     }
 
-    fn explain_absence(&self, incident: &Incident, compact_revision: i64) -> Answer {
+    fn explain_absence(&self, incident: &Incident, compact_revision: i64) -> WhyAnswer {
         let name = quoted(self.key);
         let breaks = why::breaks(incident, 0);
         let (sentence, gaps) = match compact_revision {
@@ -222,7 +222,7 @@ impl Inquiry<'_> {
                 why::gaps(incident, 0, true),
             ),
         };
-        let mut answer = Answer::plain(sentence);
+        let mut answer = WhyAnswer::plain(sentence);
         answer.gaps = gaps;
         // A cluster that has lost all its data starts as a new one.
         if let Some(at_ms) = why::founded_ms(incident).filter(|_| compact_revision == 0) {
@@ -234,12 +234,12 @@ impl Inquiry<'_> {
     }
 
     /// The answer from the stamp of a deletion. `None`: that has neither a time nor an author.
-    async fn explain_without_timelines(&self, deletion: &Deletion) -> Option<Answer> {
+    async fn explain_without_timelines(&self, deletion: &Deletion) -> Option<WhyAnswer> {
         let Deletion { key, revision, .. } = deletion;
         let authorship = self.authorship(key, *revision).await.filter(Authorship::is_known)?;
 
         let mut answer =
-            Answer::plain(format!("The key {} was deleted at revision {revision}.", quoted(key)));
+            WhyAnswer::plain(format!("The key {} was deleted at revision {revision}.", quoted(key)));
         authorship.add_to(&mut answer, "deletion");
         if authorship.cause() == Some(Cause::Expiry) {
             answer.gaps.push("Why the lease has expired, because no timeline could be read.".to_owned());
@@ -247,7 +247,7 @@ impl Inquiry<'_> {
         Some(answer)
     }
 
-    pub async fn explain_deletion(&self, incident: &Incident, deletion: &Deletion) -> Answer {
+    pub async fn explain_deletion(&self, incident: &Incident, deletion: &Deletion) -> WhyAnswer {
         let authorship = self.authorship(&deletion.key, deletion.revision).await;
         let cause = authorship.as_ref().and_then(Authorship::cause);
 
@@ -259,7 +259,12 @@ impl Inquiry<'_> {
     }
 
     /// `cause`: what the stamp of the deletion contains. Without it, the timelines have to show the cause.
-    async fn explain_cause(&self, incident: &Incident, deletion: &Deletion, cause: Option<Cause>) -> Answer {
+    async fn explain_cause(
+        &self,
+        incident: &Incident,
+        deletion: &Deletion,
+        cause: Option<Cause>,
+    ) -> WhyAnswer {
         let Deletion { revision, lease, .. } = *deletion;
         let name = quoted(&deletion.key);
         let ends = why::ended_leases(incident);
@@ -278,7 +283,7 @@ impl Inquiry<'_> {
         let gaps = why::gaps(incident, at_ms.unwrap_or(0), true);
         if matches!(cause, Some(Cause::Expiry | Cause::Revocation)) {
             let mut answer =
-                Answer::plain(format!("{deleted} Its lease has ended, but no timeline has the details."));
+                WhyAnswer::plain(format!("{deleted} Its lease has ended, but no timeline has the details."));
             answer.gaps = gaps;
             return answer;
         }
@@ -293,9 +298,11 @@ impl Inquiry<'_> {
             None => false,
         };
         if has_outlived {
-            return Answer::plain(format!("{deleted} A client has requested that; no lease has caused it."));
+            return WhyAnswer::plain(format!(
+                "{deleted} A client has requested that; no lease has caused it."
+            ));
         }
-        let mut answer = Answer::plain(if gaps.is_empty() && at_ms.is_some() {
+        let mut answer = WhyAnswer::plain(if gaps.is_empty() && at_ms.is_some() {
             format!(
                 "{deleted} No member has recorded that a lease has ended then, so a client has probably requested it."
             )

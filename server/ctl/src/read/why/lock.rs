@@ -9,7 +9,7 @@ use holdfast_client::keys::prefix_range;
 use holdfast_core::boundary::EventKind;
 use holdfast_incident::Incident;
 use holdfast_incident::event::lock_suffix;
-use holdfast_incident::why::{self, Answer};
+use holdfast_incident::why::{self, WhyAnswer};
 
 use super::key::{Deletion, Inquiry};
 
@@ -85,7 +85,7 @@ impl Lock {
     }
 
     /// Says who holds the lock, and why it was last lost. `None`: nothing shows that the name is that of a lock.
-    pub async fn explain(&self, inquiry: &Inquiry<'_>, incident: &Incident) -> Option<Answer> {
+    pub async fn explain(&self, inquiry: &Inquiry<'_>, incident: &Incident) -> Option<WhyAnswer> {
         // The timelines still have the ends of leases whose keys are compacted.
         let mut deletions = self.deletions.clone();
         let mut expired_at = Vec::new();
@@ -106,7 +106,7 @@ impl Lock {
             vec![format!("{} is the name of a lock or an election. {}", quoted(inquiry.key), self.state())];
         let Some(latest) = deletions.last() else {
             sentences.push("Its latest history has no client that has lost or released it.".to_owned());
-            return Some(Answer::plain(sentences.join(" ")));
+            return Some(WhyAnswer::plain(sentences.join(" ")));
         };
         let mut subject = latest;
         for expiry in deletions.iter().rev().filter(|it| expired_at.contains(&it.revision)).take(EXPIRIES_MAX)

@@ -1,7 +1,7 @@
 //! Tests of arguments that cannot be parsed: the errors, and the exit code.
 
 use super::{config, exit, from_file, run_with};
-use crate::config::Exit;
+use crate::config::StartRefusal;
 
 /// The errors have Go's text, followed by advice.
 #[test]
@@ -69,7 +69,7 @@ fn unreadable_flags_exit_with_2() {
              Name=false, separated by commas",
         ),
     ] {
-        assert_eq!(exit(&arguments), Exit { code: 2, problems: vec![text.to_owned()] });
+        assert_eq!(exit(&arguments), StartRefusal { code: 2, problems: vec![text.to_owned()] });
     }
 }
 
@@ -86,7 +86,7 @@ fn all_mistakes_are_reported_and_the_first_determines_the_exit_code() {
     ];
     assert_eq!(
         exit(&arguments),
-        Exit {
+        StartRefusal {
             code: 2,
             problems: vec![
                 "flag provided but not defined: -nmae; did you mean --name?".to_owned(),
@@ -122,7 +122,11 @@ fn arguments_that_are_not_flags_get_advice() {
         ),
         (vec!["--", "x"], "\"x\" is not a valid flag"),
     ] {
-        assert_eq!(exit(&arguments), Exit { code: 1, problems: vec![text.to_owned()] }, "{arguments:?}");
+        assert_eq!(
+            exit(&arguments),
+            StartRefusal { code: 1, problems: vec![text.to_owned()] },
+            "{arguments:?}"
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the TLS flags: the resulting configuration and the errors.
 
 use super::{config, config_of, exit_line, from_file};
-use crate::config::Security;
+use crate::config::TlsFlags;
 
 #[test]
 fn invalid_tls_settings_exit_with_1() {
@@ -40,7 +40,7 @@ fn invalid_tls_settings_exit_with_1() {
 #[test]
 fn tls_is_configured_separately_for_clients_and_members() {
     let plain = config(&[]);
-    assert_eq!(plain.security.client, holdfast_api::tls::Settings::default());
+    assert_eq!(plain.security.client, holdfast_api::tls::TlsSettings::default());
     assert!(!plain.security.client_auto && !plain.security.peer_auto);
     let yaml = "
 client-transport-security: {cert-file: c, key-file: k, client-cert-auth: true, trusted-ca-file: ca, allowed-cn: [a]}
@@ -49,7 +49,7 @@ cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, TLS_RSA_WITH_AES_128_CBC_
 tls-max-version: TLS1.2
 ";
     let config = config_of(from_file(yaml));
-    let Security { client, peer, .. } = config.security;
+    let TlsFlags { client, peer, .. } = config.security;
     assert_eq!((client.cert_file.as_str(), client.key_file.as_str()), ("c", "k"));
     assert!(client.client_cert_auth && client.requires_client_certificates());
     assert_eq!(
@@ -58,7 +58,7 @@ tls-max-version: TLS1.2
     );
     assert_eq!((peer.cert_file.as_str(), peer.trusted_ca_file.as_str()), ("pc", ""));
     assert!(peer.skip_client_san_verification && !peer.requires_client_certificates());
-    assert_eq!(peer.version_max, holdfast_api::tls::Version::Tls12);
+    assert_eq!(peer.version_max, holdfast_api::tls::TlsVersion::Tls12);
     let warning = "--cipher-suites: TLS_RSA_WITH_AES_128_CBC_SHA is not supported and is ignored";
     assert!(config.remarks.warnings.iter().any(|text| text == warning), "{:?}", config.remarks.warnings);
     let ignored = config.remarks.warnings.iter().filter(|text| text.contains("scheme is ")).count();

@@ -72,18 +72,20 @@ const MEANINGS: &[(&str, &[Meaning])] = &[
     ("log-outputs", &[Like("default")]),
 ];
 
-fn special_values(kind: Kind) -> &'static [&'static str] {
+fn special_values(kind: FlagSyntax) -> &'static [&'static str] {
     match kind {
-        Kind::Int | Kind::Bytes => &["0", "-1"],
-        Kind::Uint | Kind::Uint32 | Kind::UnsignedBytes => &["0"],
-        Kind::Duration => &["0", "-1s"],
-        Kind::Urls | Kind::Origins | Kind::Set | Kind::List | Kind::Gates => &[""],
-        Kind::Bool | Kind::Text | Kind::OneOf(_) | Kind::SomeOf(_) => &[],
+        FlagSyntax::Int | FlagSyntax::Bytes => &["0", "-1"],
+        FlagSyntax::Uint | FlagSyntax::Uint32 | FlagSyntax::UnsignedBytes => &["0"],
+        FlagSyntax::Duration => &["0", "-1s"],
+        FlagSyntax::Urls | FlagSyntax::Origins | FlagSyntax::Set | FlagSyntax::List | FlagSyntax::Gates => {
+            &[""]
+        }
+        FlagSyntax::Bool | FlagSyntax::Text | FlagSyntax::OneOf(_) | FlagSyntax::SomeOf(_) => &[],
     }
 }
 
 /// The configuration with this value in each place that can have it; `None` where it is refused.
-fn configs(flag: &Flag, value: &str) -> Vec<Option<ServerConfig>> {
+fn configs(flag: &ServerFlag, value: &str) -> Vec<Option<ServerConfig>> {
     // The settings of a discovery service count only if there is one.
     let service = [("discovery-token", "t"), ("discovery-endpoints", "127.0.0.1:1")];
     let needs_service = flag.name.starts_with("discovery-");
@@ -118,7 +120,7 @@ fn each_number_duration_and_list_has_the_listed_meanings() {
         let values = special_values(flag.kind);
         let meanings = match MEANINGS.iter().find(|(name, _)| *name == flag.name) {
             Some((_, meanings)) => meanings.to_vec(),
-            None if flag.status == Status::Supported => Vec::new(),
+            None if flag.status == FlagSupport::Supported => Vec::new(),
             None => vec![Own("no effect"); values.len()],
         };
         assert_eq!(meanings.len(), values.len(), "state in MEANINGS what {values:?} mean in --{}", flag.name);

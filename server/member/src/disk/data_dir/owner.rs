@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::{LINK, MEMBER, Refusal, is_same, segments};
+use super::{DirectoryRefusal, LINK, MEMBER, is_same, segments};
 
 pub(super) const FILE: &str = "location";
 const TEMPORARY: &str = "location.tmp";
@@ -70,10 +70,10 @@ pub(super) fn find(dir: &Path, log: &Path) -> Owner {
 }
 
 /// Refuses a copy whose own files, with the record of their location, have been moved to `aside`.
-pub fn check_not_copied(dir: &Path, aside: &Path) -> Result<(), Refusal> {
+pub fn check_not_copied(dir: &Path, aside: &Path) -> Result<(), DirectoryRefusal> {
     match (read(aside), fs::canonicalize(dir.join(LINK))) {
         (Some((_, original)), Ok(log)) if is_rival(&original, dir, &log) => {
-            Err(Refusal::Copy { dir: dir.to_owned(), original, log })
+            Err(DirectoryRefusal::Copy { dir: dir.to_owned(), original, log })
         }
         _ => Ok(()),
     }

@@ -12,7 +12,7 @@ use crate::logs::manual::{COPIED_FILES, MISSING_DIRECTORY, MOVE_FROM_ETCD};
 /// Why a data directory cannot be used. Each text is one line for the operator.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum DirectoryRefusal {
     #[error(
         "{} contains data of etcd ({} was found) and is not changed; to convert it, start with --from-etcd; for \
          other ways, see {MOVE_FROM_ETCD}",
@@ -56,11 +56,11 @@ pub enum Refusal {
     Io { what: &'static str, path: PathBuf, error: io::Error },
 }
 
-impl Refusal {
+impl DirectoryRefusal {
     /// Returns a function that describes an error of the file system.
-    pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Refusal + use<> {
+    pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryRefusal + use<> {
         let path = path.to_owned();
-        move |error| Refusal::Io { what, path, error }
+        move |error| DirectoryRefusal::Io { what, path, error }
     }
 }
 

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use holdfast_core::recover::is_own_file;
 use holdfast_core::{checkpoint, wal};
 
-use super::{MEMBER, Refusal, create_private, names, segments};
+use super::{DirectoryRefusal, MEMBER, create_private, names, segments};
 use crate::journal::SIZE_FILE;
 
 const EARLIER: &str = "earlier";
@@ -44,20 +44,25 @@ pub(crate) enum Cause {
 }
 
 /// Takes the directory `member` into `aside`; `finish` must follow. `log`: the absolute path of its `--wal-dir`.
-pub(super) fn begin(aside: &Path, member: &Path, log: Option<&Path>, cause: Cause) -> Result<(), Refusal> {
+pub(super) fn begin(
+    aside: &Path,
+    member: &Path,
+    log: Option<&Path>,
+    cause: Cause,
+) -> Result<(), DirectoryRefusal> {
     create_private(aside)?;
     create_private(member)?;
 
     let link = member.join(NEXT_LOG);
     if link.is_symlink() {
-        fs::remove_file(&link).map_err(Refusal::io("remove", &link))?;
+        fs::remove_file(&link).map_err(DirectoryRefusal::io("remove", &link))?;
     }
     if let Some(log) = log {
         let mut paths = (1..).map(|number| log.join(format!("{LOG_PREFIX}{number}")));
         let kept = paths.find(|path| !path.exists()).expect("a directory has finitely many names");
         create_private(&kept)?;
         flush(log)?;
-        symlink(kept, &link).map_err(Refusal::io("link", &link))?;
+        symlink(kept, &link).map_err(DirectoryRefusal::io("link", &link))?;
     }
     flush(member)?;
 
@@ -68,7 +73,7 @@ pub(super) fn begin(aside: &Path, member: &Path, log: Option<&Path>, cause: Caus
 }
 
 /// Gives the copy that `begin` has taken its log and its place. Does nothing if there is none.
-pub(super) fn finish(aside: &Path) -> Result<(), Refusal> {
+pub(super) fn finish(aside: &Path) -> Result<(), DirectoryRefusal> {
     let Some(name) = [NEXT_LATEST, NEXT_OTHER].into_iter().find(|name| aside.join(name).exists()) else {
         return Ok(());
     };
@@ -89,12 +94,12 @@ pub(super) fn finish(aside: &Path) -> Result<(), Refusal> {
     flush(aside)
 }
 
-fn move_log(copy: &Path) -> Result<(), Refusal> {
+fn move_log(copy: &Path) -> Result<(), DirectoryRefusal> {
     let next = copy.join(NEXT_LOG);
     let Ok(kept) = fs::read_link(&next) else { return Ok(()) };
     let log = kept.with_file_name("");
 
-    for name in names(&log).map_err(Refusal::io("read directory", &log))? {
+    for name in names(&log).map_err(DirectoryRefusal::io("read directory", &log))? {
         if is_own_file(&format!("{}/{name}", wal::segment::DIR)) {
             rename(&log.join(&name), &kept.join(&name))?;
         }
@@ -138,7 +143,7 @@ fn written_bytes(segment: &Path) -> io::Result<u64> {
 }
 
 /// Leaves the larger of the two copies at `kept`, and deletes the other.
-fn keep_larger(aside: &Path, other: &Path, kept: &Path) -> Result<(), Refusal> {
+fn keep_larger(aside: &Path, other: &Path, kept: &Path) -> Result<(), DirectoryRefusal> {
     if kept.exists() {
         if size(other) <= size(kept) {
             return delete(aside, other);
@@ -148,9 +153,9 @@ fn keep_larger(aside: &Path, other: &Path, kept: &Path) -> Result<(), Refusal> {
     rename(other, kept)
 }
 
-fn delete(aside: &Path, copy: &Path) -> Result<(), Refusal> {
+fn delete(aside: &Path, copy: &Path) -> Result<(), DirectoryRefusal> {
     let deleted = aside.join(DELETED);
-    let remove = |path: &Path| fs::remove_dir_all(path).map_err(Refusal::io("remove", path));
+    let remove = |path: &Path| fs::remove_dir_all(path).map_err(DirectoryRefusal::io("remove", path));
     if deleted.exists() {
         remove(&deleted)?;
     }
@@ -178,10 +183,10 @@ fn kept_log(copy: &Path) -> Option<PathBuf> {
     (number.parse::<u64>().is_ok() && log.exists()).then_some(log)
 }
 
-fn rename(from: &Path, to: &Path) -> Result<(), Refusal> {
-    fs::rename(from, to).map_err(Refusal::io("rename", from))
+fn rename(from: &Path, to: &Path) -> Result<(), DirectoryRefusal> {
+    fs::rename(from, to).map_err(DirectoryRefusal::io("rename", from))
 }
 
-fn flush(directory: &Path) -> Result<(), Refusal> {
-    File::open(directory).and_then(|file| file.sync_all()).map_err(Refusal::io("flush", directory))
+fn flush(directory: &Path) -> Result<(), DirectoryRefusal> {
+    File::open(directory).and_then(|file| file.sync_all()).map_err(DirectoryRefusal::io("flush", directory))
 }

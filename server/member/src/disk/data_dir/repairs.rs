@@ -14,7 +14,7 @@ use holdfast_core::base::MemberId;
 use holdfast_core::checkpoint;
 use thiserror::Error;
 
-use super::{DataDir, REMOVED, Refusal, create_private, names};
+use super::{DataDir, DirectoryRefusal, REMOVED, create_private, names};
 
 const FILE: &str = "repairs";
 
@@ -45,17 +45,22 @@ impl DataDir {
         check_space(&[&self.wal, &self.member.join(checkpoint::files::DIR)])
     }
 
-    pub(crate) fn record_repair(&self, member_id: MemberId) -> Result<(), Refusal> {
+    pub(crate) fn record_repair(&self, member_id: MemberId) -> Result<(), DirectoryRefusal> {
         if self.is_last_repair(member_id) {
             return Ok(());
         }
 
         create_private(&self.dir.join(REMOVED))?;
         let path = self.repairs_file();
-        let mut file =
-            OpenOptions::new().create(true).append(true).open(&path).map_err(Refusal::io("open", &path))?;
+        let mut file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .map_err(DirectoryRefusal::io("open", &path))?;
         let line = format!("{member_id:x}\n");
-        file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(Refusal::io("write", &path))
+        file.write_all(line.as_bytes())
+            .and_then(|()| file.sync_all())
+            .map_err(DirectoryRefusal::io("write", &path))
     }
 
     pub(crate) fn repair_count(&self) -> u64 {

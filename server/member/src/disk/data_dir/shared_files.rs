@@ -10,14 +10,14 @@ use std::path::Path;
 
 use tracing::warn;
 
-use super::{Refusal, flush_directory};
+use super::{DirectoryRefusal, flush_directory};
 
 /// The copy while it is written. It has the name of an incomplete segment, which a later start removes.
 const TEMPORARY: &str = "0000000000000000.tmp";
 
 /// Replaces each linked file in `dir` for whose name `is_written` is true by a copy. If the process dies meanwhile,
 /// each name still has its contents, and the next start continues.
-pub(super) fn unshare(dir: &Path, is_written: impl Fn(&str) -> bool) -> Result<(), Refusal> {
+pub(super) fn unshare(dir: &Path, is_written: impl Fn(&str) -> bool) -> Result<(), DirectoryRefusal> {
     let is_shared = |path: &Path| {
         path.is_file()
             && fs::symlink_metadata(path).is_ok_and(|found| found.is_symlink() || found.nlink() > 1)
@@ -27,7 +27,7 @@ pub(super) fn unshare(dir: &Path, is_written: impl Fn(&str) -> bool) -> Result<(
     for path in names.map(|name| dir.join(name)).filter(|path| is_shared(path)) {
         warn!(path = %path.display(), "copying a file that is linked to another directory, so that writes do not \
             change that one");
-        replace_by_copy(dir, &path).map_err(Refusal::io("copy the linked file", &path))?;
+        replace_by_copy(dir, &path).map_err(DirectoryRefusal::io("copy the linked file", &path))?;
     }
     Ok(())
 }

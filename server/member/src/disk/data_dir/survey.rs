@@ -11,7 +11,7 @@ use holdfast_core::wal::watermark;
 use holdfast_net::from_etcd;
 
 use super::owner::{self, Owner};
-use super::{LINK, LOCK, MEMBER, Refusal, is_empty, is_same, log_directory, names, segments};
+use super::{DirectoryRefusal, LINK, LOCK, MEMBER, is_empty, is_same, log_directory, names, segments};
 use crate::journal::{self, SIZE_FILE};
 
 /// The directory of etcd's database in the member directory.
@@ -19,21 +19,21 @@ pub const ETCD_SNAPSHOTS: &str = "snap";
 
 /// The log with which a member starts.
 #[derive(Debug)]
-pub struct Survey {
+pub struct ChosenLog {
     /// Its directory, which may not exist yet.
     pub(super) log: PathBuf,
     /// Its last segment; `None` before the first start.
     pub newest_segment: Option<PathBuf>,
 }
 
-impl Survey {
+impl ChosenLog {
     /// `wal_dir`: the value of `--wal-dir`.
     /// Errors: the files belong to etcd or to another data directory, or one of the two directories is missing.
-    pub fn of(dir: &Path, wal_dir: Option<&Path>) -> Result<Survey, Refusal> {
+    pub fn of(dir: &Path, wal_dir: Option<&Path>) -> Result<ChosenLog, DirectoryRefusal> {
         let link = dir.join(LINK);
         let log = wal_dir.filter(|wal_dir| !is_same(wal_dir, &link)).unwrap_or(&link).to_owned();
         check_not_etcd(dir, &log)?;
-        let newest_segment = segments(&log).map_err(Refusal::io("read directory", &log))?.pop();
+        let newest_segment = segments(&log).map_err(DirectoryRefusal::io("read directory", &log))?.pop();
         if log != link {
             check_change_of_log(dir, &log, newest_segment.as_deref())?;
         }
@@ -42,15 +42,15 @@ impl Survey {
             Some(_) if log != link || link.is_symlink() => check_owns(dir, &log, wal_dir.is_some())?,
             Some(_) => {}
         }
-        Ok(Survey { log, newest_segment })
+        Ok(ChosenLog { log, newest_segment })
     }
 }
 
 /// Refuses a directory with a log of etcd, or with a database of etcd but without a log of this program.
 /// Source: etcd server/storage/datadir: `member/snap/db`, and `member/wal/<seq>-<index>.wal` in 16 hex digits.
-fn check_not_etcd(dir: &Path, wal: &Path) -> Result<(), Refusal> {
-    let refuse = |found: PathBuf| Err(Refusal::RealEtcd { dir: dir.to_path_buf(), found });
-    let in_log = names(wal).map_err(Refusal::io("read directory", wal))?;
+fn check_not_etcd(dir: &Path, wal: &Path) -> Result<(), DirectoryRefusal> {
+    let refuse = |found: PathBuf| Err(DirectoryRefusal::RealEtcd { dir: dir.to_path_buf(), found });
+    let in_log = names(wal).map_err(DirectoryRefusal::io("read directory", wal))?;
     if let Some(name) = in_log.iter().find(|name| from_etcd::is_segment(name)) {
         return refuse(wal.join(name));
     }
@@ -60,7 +60,7 @@ fn check_not_etcd(dir: &Path, wal: &Path) -> Result<(), Refusal> {
 }
 
 /// Checks that `--wal-dir` has all that the previous log of the member has. `newest`: its last segment.
-fn check_change_of_log(dir: &Path, requested: &Path, newest: Option<&Path>) -> Result<(), Refusal> {
+fn check_change_of_log(dir: &Path, requested: &Path, newest: Option<&Path>) -> Result<(), DirectoryRefusal> {
     let link = dir.join(LINK);
     // The previous disk may have failed. Recovery still compares the log with the watermark.
     let Some(previous) = segments(&link).unwrap_or_default().pop() else { return Ok(()) };
@@ -70,7 +70,7 @@ fn check_change_of_log(dir: &Path, requested: &Path, newest: Option<&Path>) -> R
     if newest.is_some_and(|newest| is_copy() || is_equal(newest)) {
         Ok(())
     } else {
-        Err(Refusal::OtherLog { requested: requested.to_owned(), found: log_directory(dir) })
+        Err(DirectoryRefusal::OtherLog { requested: requested.to_owned(), found: log_directory(dir) })
     }
 }
 
@@ -91,12 +91,12 @@ fn have_same_contents(one: &Path, other: &Path) -> io::Result<bool> {
 }
 
 /// Checks that a member without a log has never had one.
-fn check_is_new(dir: &Path, wal_dir: Option<&Path>) -> Result<(), Refusal> {
+fn check_is_new(dir: &Path, wal_dir: Option<&Path>) -> Result<(), DirectoryRefusal> {
     let link = dir.join(LINK);
     let is_dangling = link.is_symlink() && !link.exists();
     let Some(proof) = proof_of_data(dir).or(is_dangling.then_some(link)) else { return Ok(()) };
     let log = wal_dir.map_or_else(|| log_directory(dir), Path::to_owned);
-    Err(Refusal::MissingLog { dir: dir.to_owned(), log, proof })
+    Err(DirectoryRefusal::MissingLog { dir: dir.to_owned(), log, proof })
 }
 
 /// A file that exists only after the member has had a log, or a restore has begun. A first start that has failed leaves
@@ -113,18 +113,18 @@ fn proof_of_data(dir: &Path) -> Option<PathBuf> {
 }
 
 /// Checks that a log outside of the data directory belongs to it. `is_requested`: `--wal-dir` names the log.
-fn check_owns(dir: &Path, log: &Path, is_requested: bool) -> Result<(), Refusal> {
+fn check_owns(dir: &Path, log: &Path, is_requested: bool) -> Result<(), DirectoryRefusal> {
     let exists = |name: &str| fs::symlink_metadata(dir.join(MEMBER).join(name)).is_ok();
     let path = dir.to_owned();
     let log_path = fs::canonicalize(log).unwrap_or_else(|_| log.to_owned());
     if !dir.join(LINK).is_symlink()
         && ![LOCK, checkpoint::files::DIR, watermark::FILE].into_iter().any(exists)
     {
-        return Err(Refusal::MissingData { dir: path, log: log_path });
+        return Err(DirectoryRefusal::MissingData { dir: path, log: log_path });
     }
     match owner::find(dir, log) {
-        Owner::Other(original) => Err(Refusal::Copy { dir: path, original, log: log_path }),
-        Owner::Unknown if !is_requested => Err(Refusal::CopiedOrMoved { dir: path, log: log_path }),
+        Owner::Other(original) => Err(DirectoryRefusal::Copy { dir: path, original, log: log_path }),
+        Owner::Unknown if !is_requested => Err(DirectoryRefusal::CopiedOrMoved { dir: path, log: log_path }),
         Owner::This | Owner::Unknown => Ok(()),
     }
 }

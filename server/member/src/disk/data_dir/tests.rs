@@ -32,7 +32,7 @@ fn directory_of_real_etcd_is_refused_and_untouched() {
         fs::write(&path, b"bolt").expect("the directory is writable");
         let before = listing(dir.path());
         let refusal = DataDir::open(dir.path(), None).expect_err("the directory has data of etcd");
-        assert!(matches!(refusal, Refusal::RealEtcd { .. }), "{refusal}");
+        assert!(matches!(refusal, DirectoryRefusal::RealEtcd { .. }), "{refusal}");
         assert!(refusal.to_string().contains("start with --from-etcd"), "{refusal}");
         assert!(refusal.to_string().ends_with("migration.md#move-from-etcd"), "{refusal}");
         assert_eq!(listing(dir.path()), before);
@@ -49,7 +49,7 @@ fn etcd_database_next_to_a_log_is_ignored() {
     let segment = opened.member.join(wal::segment::segment_file(1));
     drop(opened);
     let refusal = DataDir::open(dir.path(), None).expect_err("there is a database without a log");
-    assert!(matches!(refusal, Refusal::RealEtcd { .. }), "{refusal}");
+    assert!(matches!(refusal, DirectoryRefusal::RealEtcd { .. }), "{refusal}");
     fs::write(segment, b"").expect("the directory is writable");
     DataDir::open(dir.path(), None).expect("the directory has a log of this program");
     assert!(database.exists(), "the database is not removed");
@@ -62,7 +62,7 @@ fn directory_of_an_interrupted_restore_is_not_a_new_member() {
     fs::write(opened.member.join("ckpt/0000000000000009.tmp"), b"").expect("the directory is writable");
     drop(opened);
     let refusal = DataDir::open(dir.path(), None).expect_err("the restore has not written its log");
-    assert!(matches!(refusal, Refusal::MissingLog { .. }), "{refusal}");
+    assert!(matches!(refusal, DirectoryRefusal::MissingLog { .. }), "{refusal}");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn second_process_is_refused_until_the_first_ends() {
     let dir = tempfile::tempdir().expect("a temporary directory is created");
     let first = DataDir::open(dir.path(), None).expect("the directory is empty");
     let refusal = DataDir::open(dir.path(), None).expect_err("the first process holds the lock");
-    assert!(matches!(refusal, Refusal::Locked { .. }), "{refusal}");
+    assert!(matches!(refusal, DirectoryRefusal::Locked { .. }), "{refusal}");
     drop(first);
     DataDir::open(dir.path(), None).expect("the lock was released");
 }
@@ -82,7 +82,7 @@ fn log_in_another_directory_is_found_again() {
     let open = |data: &str, wal: Option<&str>| DataDir::open(&path(data), wal.map(path).as_deref());
     let first = open("a", Some("wal")).expect("the directories are empty");
     let refusal = open("b", Some("wal")).expect_err("another member uses this log directory");
-    assert!(matches!(refusal, Refusal::Locked { .. }), "{refusal}");
+    assert!(matches!(refusal, DirectoryRefusal::Locked { .. }), "{refusal}");
     fs::write(first.wal.join(SEGMENT), "frames").expect("the directory is writable");
     assert!(path("wal").join(SEGMENT).exists());
     drop(first);
@@ -90,7 +90,7 @@ fn log_in_another_directory_is_found_again() {
     // then start without its log.
     assert!(open("a", None).expect("the lock was released").wal.join(SEGMENT).exists());
     let refusal = open("a", Some("new")).expect_err("the log is in another directory");
-    assert!(matches!(refusal, Refusal::OtherLog { .. }), "{refusal}");
+    assert!(matches!(refusal, DirectoryRefusal::OtherLog { .. }), "{refusal}");
     fs::create_dir(path("new")).expect("the refusal has not created it");
     fs::rename(path("wal").join(SEGMENT), path("new").join(SEGMENT)).expect("both directories are writable");
     assert!(open("a", Some("new")).expect("the log was moved").wal.join(SEGMENT).exists());

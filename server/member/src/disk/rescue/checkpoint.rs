@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_core::base::LogIndex;
-use holdfast_core::checkpoint::{Fault, Reader, Record};
+use holdfast_core::checkpoint::{CheckpointDecoder, CheckpointRecord, Fault};
 use holdfast_core::snapshot::{Decoded, StateDecoder};
 use holdfast_core::state::{STATE_IS_NEWER, STATE_VERSION, State};
 use holdfast_core::wal::Identity;
 
 use super::files::DamagedFile;
-use super::{Cause, Damage, RescueError};
+use super::{FileFault, RescueDamage, RescueError};
 
 /// Bytes that are read at once.
 const CHUNK_BYTES: u64 = 4 << 20;
@@ -31,7 +31,10 @@ pub(super) struct Part {
 
 impl Checkpoints {
     /// Reads `files` from the last one on, until one is whole.
-    pub fn read(files: &[(LogIndex, PathBuf)], damage: &mut Vec<Damage>) -> Result<Checkpoints, RescueError> {
+    pub fn read(
+        files: &[(LogIndex, PathBuf)],
+        damage: &mut Vec<RescueDamage>,
+    ) -> Result<Checkpoints, RescueError> {
         let mut checkpoints = Checkpoints::default();
         for (_, path) in files.iter().rev() {
             if checkpoints.whole.is_none() {
@@ -41,12 +44,13 @@ impl Checkpoints {
         Ok(checkpoints)
     }
 
-    fn read_file(&mut self, path: &Path, damage: &mut Vec<Damage>) -> Result<(), RescueError> {
+    fn read_file(&mut self, path: &Path, damage: &mut Vec<RescueDamage>) -> Result<(), RescueError> {
         let mut file = DamagedFile::open(path)?;
-        let mut reader = Reader::new();
+        let mut reader = CheckpointDecoder::new();
         let mut decoder = StateDecoder::new(STATE_VERSION);
-        let mut decode =
-            |record: Record, _: u64| decoder.record(record.kind, record.bytes).map_err(|error| error.0);
+        let mut decode = |record: CheckpointRecord, _: u64| {
+            decoder.record(record.kind, record.bytes).map_err(|error| error.0)
+        };
         let mut offset = 0;
         let mut result = Ok(());
         while offset < file.len && result.is_ok() {
@@ -69,7 +73,7 @@ impl Checkpoints {
             Some(_) => Decoded::TooLittle,
         };
         damage.extend(file.bad_sector());
-        damage.extend(fault.map(|fault| Damage::new(path, Cause::Checkpoint(fault))));
+        damage.extend(fault.map(|fault| RescueDamage::new(path, FileFault::Checkpoint(fault))));
         let Some(header) = header else { return Ok(()) };
         check_identity(&mut self.identity, header.identity, path)?;
         match decoded {

@@ -11,7 +11,7 @@ use holdfast_core::checkpoint::files as checkpoint_files;
 use holdfast_core::disk::BLOCK_LEN;
 use holdfast_core::wal::{self, FileKind, LayoutConfig};
 
-use super::{Cause, Damage, RescueError};
+use super::{FileFault, RescueDamage, RescueError};
 
 /// The directories of a member that is not running.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl StoppedMember {
     pub(super) fn open(&self) -> Result<Files, RescueError> {
         let locks = [lock(&self.directory.join("lock"), &self.directory)?, lock(&self.log, &self.log)?];
         let checkpoint_index = |name: &str| match checkpoint_files::file_kind(name) {
-            checkpoint_files::FileKind::Checkpoint { index } => Some(index),
+            checkpoint_files::CheckpointFileKind::Checkpoint { index } => Some(index),
             _ => None,
         };
         let is_spare =
@@ -134,8 +134,8 @@ impl<'a> DamagedFile<'a> {
         Ok(bytes.into())
     }
 
-    pub fn bad_sector(&self) -> Option<Damage> {
-        self.bad_offset.map(|offset| Damage::new(self.path, Cause::BadSector { offset }))
+    pub fn bad_sector(&self) -> Option<RescueDamage> {
+        self.bad_offset.map(|offset| RescueDamage::new(self.path, FileFault::BadSector { offset }))
     }
 }
 

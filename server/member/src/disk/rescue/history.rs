@@ -14,7 +14,7 @@ use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::txn::complete_deletion;
 use holdfast_core::wal::{Entry, Frame, Identity};
 
-use super::{Cause, Damage, Report, RescueError};
+use super::{FileFault, RescueDamage, RescueError, RescueReport};
 
 /// A state, and the entries that follow it.
 pub(super) struct History {
@@ -30,7 +30,7 @@ pub(super) struct History {
     /// The segment that is being read.
     segment: PathBuf,
     /// The first frame that needs entries that are nowhere.
-    hole: Option<Damage>,
+    hole: Option<RescueDamage>,
 }
 
 /// How the log at the current frame is related to the state and the pending entries.
@@ -84,7 +84,7 @@ impl History {
             self.commit = self.commit.max(hard.commit);
         }
         if self.hole.is_none() && self.last.max(self.commit) > self.last_pending() {
-            self.hole = Some(Damage::new(path, Cause::Hole { offset, after: self.last_pending() }));
+            self.hole = Some(RescueDamage::new(path, FileFault::Hole { offset, after: self.last_pending() }));
         }
         self.apply_while(History::is_next_committed)
     }
@@ -117,8 +117,8 @@ impl History {
     pub fn finish(
         mut self,
         newest_checkpoint: LogIndex,
-        mut damage: Vec<Damage>,
-    ) -> Result<(State, Report), RescueError> {
+        mut damage: Vec<RescueDamage>,
+    ) -> Result<(State, RescueReport), RescueError> {
         self.apply_while(History::is_next_certain)?;
         let uncertain_from = self.pending.front().map(|entry| (entry.index, self.state.kv.revision()));
         self.apply_while(|_| true)?;
@@ -126,7 +126,7 @@ impl History {
         if last_index > self.state.applied && damage.is_empty() {
             damage.extend(self.hole.take());
         }
-        let report = Report {
+        let report = RescueReport {
             damage,
             revision: self.state.kv.revision(),
             index: self.state.applied,

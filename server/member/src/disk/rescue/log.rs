@@ -16,7 +16,7 @@ use holdfast_core::wal::{HeaderError, RawFrame, SegmentHeader, seal, watermark};
 use super::checkpoint::check_identity;
 use super::files::{DamagedFile, Files};
 use super::history::History;
-use super::{Cause, Damage, RescueError, StoppedMember};
+use super::{FileFault, RescueDamage, RescueError, StoppedMember};
 use crate::journal;
 
 /// Passes all whole frames to `history`. Returns whether the end of the log is known, because no damage follows them.
@@ -24,20 +24,20 @@ pub(super) fn read(
     member: &StoppedMember,
     files: &Files,
     history: &mut History,
-    damage: &mut Vec<Damage>,
+    damage: &mut Vec<RescueDamage>,
 ) -> Result<bool, RescueError> {
     let mut reader = LogReader { member, history, damage, next: None, end: None, is_end_known: true };
     let watermark = fs::read(member.directory.join(watermark::FILE)).ok();
     let served_epoch = journal::read_size(&member.directory).map(|size| size.epoch);
     let earlier = EarlierRuns::new(watermark.as_deref(), served_epoch);
     if let Some(path) = find_foreign_segment(files, earlier)? {
-        reader.report(path, Cause::OtherHistory);
+        reader.report(path, FileFault::OtherHistory);
         return Ok(false);
     }
     let mut expected_seq = None;
     for (seq, path) in &files.segments {
         if let Some(expected) = expected_seq.filter(|expected| expected < seq) {
-            reader.report(&segment_path(member, expected), Cause::Missing { count: seq - expected });
+            reader.report(&segment_path(member, expected), FileFault::Missing { count: seq - expected });
             reader.end = None;
         }
         reader.read_segment(path)?;
@@ -46,14 +46,16 @@ pub(super) fn read(
     let last = reader.next.map_or(Lsn(0), |(next, _)| Lsn(next.0.saturating_sub(1)));
     let reached = earlier.last_known_frame().unwrap_or_default();
     match (expected_seq, reader.end.take()) {
-        (None, _) => reader.report(&member.log, Cause::NoLog),
-        (_, Some(end)) if end.is_torn => reader.report(&end.path, Cause::LastWrite { offset: end.offset }),
+        (None, _) => reader.report(&member.log, FileFault::NoLog),
+        (_, Some(end)) if end.is_torn => {
+            reader.report(&end.path, FileFault::LastWrite { offset: end.offset })
+        }
         _ if reader.is_end_known && last < reached => {
-            reader.report(&member.log, Cause::EndMissing { last, reached })
+            reader.report(&member.log, FileFault::EndMissing { last, reached })
         }
         // The watermark is written for each new segment, so only a directory without one needs a guess.
         (Some(seq), Some(end)) if earlier.valid_watermark().is_none() && end.had_successor(files) => {
-            reader.report(&segment_path(member, seq), Cause::ProbablyMissing);
+            reader.report(&segment_path(member, seq), FileFault::ProbablyMissing);
         }
         _ => {}
     }
@@ -80,7 +82,7 @@ fn segment_path(member: &StoppedMember, seq: u64) -> PathBuf {
 struct LogReader<'a> {
     member: &'a StoppedMember,
     history: &'a mut History,
-    damage: &'a mut Vec<Damage>,
+    damage: &'a mut Vec<RescueDamage>,
     /// The number of the next frame, and the checksum of the one before it. `None` before the first header or frame.
     next: Option<(Lsn, u32)>,
     /// Where the frames of the previous segment end. `None` if the segments after it were reported as missing.
@@ -112,8 +114,8 @@ fn length(path: &Path) -> Option<u64> {
 }
 
 impl LogReader<'_> {
-    fn report(&mut self, path: &Path, cause: Cause) {
-        self.damage.push(Damage::new(path, cause));
+    fn report(&mut self, path: &Path, cause: FileFault) {
+        self.damage.push(RescueDamage::new(path, cause));
         self.is_end_known = false;
     }
 
@@ -124,7 +126,7 @@ impl LogReader<'_> {
             Ok(header) if self.begin_segment(path, &header)? => header.len,
             Ok(_) => return Ok(()),
             Err(HeaderError::Foreign | HeaderError::Damaged) => {
-                self.report(path, Cause::Header);
+                self.report(path, FileFault::Header);
                 file.len
             }
             Err(error) => {
@@ -133,9 +135,9 @@ impl LogReader<'_> {
         };
         self.read_frames(path, &bytes, stated_len)?;
         if file.len < stated_len {
-            self.report(path, Cause::Shortened { len: file.len, expected: stated_len });
+            self.report(path, FileFault::Shortened { len: file.len, expected: stated_len });
         }
-        if let Some(Damage { cause, .. }) = file.bad_sector() {
+        if let Some(RescueDamage { cause, .. }) = file.bad_sector() {
             self.report(path, cause);
         }
         Ok(())
@@ -148,12 +150,12 @@ impl LogReader<'_> {
         match self.next {
             Some((lsn, _)) if lsn < header.first_lsn => {
                 if let Some(End { path, offset, .. }) = self.end.take() {
-                    self.report(&path, Cause::Frame { offset });
+                    self.report(&path, FileFault::Frame { offset });
                 }
                 self.history.on_gap()?;
             }
             Some(next) if next != first => {
-                self.report(path, Cause::OtherLog);
+                self.report(path, FileFault::OtherLog);
                 return Ok(false);
             }
             _ => {}
@@ -167,7 +169,7 @@ impl LogReader<'_> {
         while let Some((at, raw)) = self.find_frame(bytes, offset) {
             if self.next != Some((raw.lsn, raw.prev_crc)) {
                 if self.next.is_some() {
-                    self.report(path, Cause::Frame { offset: self.skip_padding(bytes, offset) });
+                    self.report(path, FileFault::Frame { offset: self.skip_padding(bytes, offset) });
                 }
                 self.history.on_gap()?;
             }

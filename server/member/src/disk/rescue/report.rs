@@ -9,9 +9,9 @@ use holdfast_core::checkpoint::Fault;
 /// The extent of rescued data.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Report {
+pub struct RescueReport {
     /// Checkpoints first, then the log in its order. Not empty if anything is lost.
-    pub damage: Vec<Damage>,
+    pub damage: Vec<RescueDamage>,
     /// The revision of the rescued keys.
     pub revision: i64,
     /// The last entry in the rescued state.
@@ -30,15 +30,15 @@ pub struct Report {
 /// A file that is damaged or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Damage {
+pub struct RescueDamage {
     pub path: PathBuf,
-    pub cause: Cause,
+    pub cause: FileFault,
 }
 
 /// What is wrong with a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum FileFault {
     #[error("{0}")]
     Checkpoint(Fault),
     #[error("the disk cannot read the block at offset {offset}")]
@@ -76,19 +76,19 @@ pub enum Cause {
     Hole { offset: u64, after: LogIndex },
 }
 
-impl Damage {
-    pub(super) fn new(path: &Path, cause: Cause) -> Damage {
-        Damage { path: path.to_path_buf(), cause }
+impl RescueDamage {
+    pub(super) fn new(path: &Path, cause: FileFault) -> RescueDamage {
+        RescueDamage { path: path.to_path_buf(), cause }
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for RescueDamage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.path.display(), self.cause)
     }
 }
 
-impl Report {
+impl RescueReport {
     /// Whether the member may have had changes that the rescued data lacks.
     pub fn may_have_loss(&self) -> bool {
         self.last_index > self.index || !self.is_end_known || self.checkpoint_revision.is_some()
@@ -96,7 +96,7 @@ impl Report {
 
     /// The report for an operator. It is empty for the undamaged directory of a single member.
     pub fn lines(&self) -> Vec<String> {
-        let Report { revision, index, .. } = self;
+        let RescueReport { revision, index, .. } = self;
         let mut lines: Vec<String> = self.damage.iter().map(ToString::to_string).collect();
         if self.may_have_loss() {
             lines.extend(self.loss());
@@ -121,7 +121,7 @@ impl Report {
     }
 
     fn loss(&self) -> Vec<String> {
-        let Report { revision, index, last_index, .. } = *self;
+        let RescueReport { revision, index, last_index, .. } = *self;
         let mut lines = vec![format!("The last revision that is kept is {revision}.")];
         if let Some(last) = self.checkpoint_revision {
             let revisions = span("revision", "revisions", revision + 1, last);

@@ -13,7 +13,7 @@ use shuttle::scheduler::{PctScheduler, RandomScheduler, Scheduler};
 use shuttle::{Config, Runner};
 
 use super::super::test_disk::Interrupted;
-use super::{Errno, Event, Log, LogWork};
+use super::{Errno, Log, LogWork, WorkerEvent};
 
 const SCHEDULES: usize = 150;
 
@@ -43,7 +43,7 @@ fn append_in_turns(fails_at: Option<u64>) {
             for event in events {
                 assert!(!failed, "{event:?} after a failure");
                 match event {
-                    Event::Input(Input::Persisted { through }) => {
+                    WorkerEvent::Input(Input::Persisted { through }) => {
                         assert_eq!(
                             through,
                             Lsn(persisted.0 + 1),
@@ -53,7 +53,7 @@ fn append_in_turns(fails_at: Option<u64>) {
                         assert!(found.log.writer.last() >= through, "{through} is not on disk");
                         persisted = through;
                     }
-                    Event::DiskFailed(_) => failed = true,
+                    WorkerEvent::DiskFailed(_) => failed = true,
                     other => panic!("{other:?}"),
                 }
             }

@@ -18,7 +18,8 @@ use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_net::from_etcd::write::FIRST_SEGMENT;
 
 use crate::disk::data_dir::{
-    ETCD_SNAPSHOTS, MEMBER, Refusal, check_not_copied, create_private, flush_directory, link_log, names,
+    DirectoryRefusal, ETCD_SNAPSHOTS, MEMBER, check_not_copied, create_private, flush_directory, link_log,
+    names,
 };
 use crate::disk::from_etcd::{exchange, numbered_names};
 
@@ -87,7 +88,7 @@ impl Exchange {
     }
 
     /// Creates an empty member directory for etcd, and returns its path.
-    pub fn begin(&self, wal_dir: Option<&Path>) -> Result<PathBuf, Refusal> {
+    pub fn begin(&self, wal_dir: Option<&Path>) -> Result<PathBuf, DirectoryRefusal> {
         self.clean_up()?;
 
         let staged = self.staging.join(MEMBER);
@@ -96,29 +97,35 @@ impl Exchange {
         }
         match wal_dir {
             // Without the link, an etcd that lacks the flag would start a new cluster.
-            Some(wal_dir) => symlink(wal_dir, staged.join(LOG)).map_err(Refusal::io("link", wal_dir))?,
+            Some(wal_dir) => {
+                symlink(wal_dir, staged.join(LOG)).map_err(DirectoryRefusal::io("link", wal_dir))?
+            }
             None => self.create_directory(&staged.join(LOG))?,
         }
         Ok(staged)
     }
 
     /// Creates a durable file.
-    pub fn create<T>(&self, path: &Path, fill: impl FnOnce(&File) -> io::Result<T>) -> Result<T, Refusal> {
+    pub fn create<T>(
+        &self,
+        path: &Path,
+        fill: impl FnOnce(&File) -> io::Result<T>,
+    ) -> Result<T, DirectoryRefusal> {
         let create = || {
             let file = File::options().write(true).create(true).truncate(true).mode(OWNER_ONLY).open(path)?;
             let filled = fill(&file)?;
             self.settle(path)?;
             Ok(filled)
         };
-        create().map_err(Refusal::io("write", path))
+        create().map_err(DirectoryRefusal::io("write", path))
     }
 
-    pub fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), Refusal> {
+    pub fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), DirectoryRefusal> {
         self.create(path, |mut file| file.write_all(bytes))
     }
 
     /// Completes the staged directory.
-    pub fn stage_log(&self, segment: &[u8], version: ClusterVersion) -> Result<(), Refusal> {
+    pub fn stage_log(&self, segment: &[u8], version: ClusterVersion) -> Result<(), DirectoryRefusal> {
         let staged = self.staging.join(MEMBER);
         let log = staged.join(LOG);
         self.write(&log.join(if log.is_symlink() { PENDING_SEGMENT } else { FIRST_SEGMENT }), segment)?;
@@ -130,13 +137,13 @@ impl Exchange {
     }
 
     /// Step 1, in either direction.
-    pub fn commit(&self) -> Result<(), Refusal> {
+    pub fn commit(&self) -> Result<(), DirectoryRefusal> {
         exchange(&self.staging.join(MEMBER), &self.member)
-            .map_err(Refusal::io("atomically exchange", &self.member))
+            .map_err(DirectoryRefusal::io("atomically exchange", &self.member))
     }
 
     /// Steps 2 and 3.
-    pub fn finish(&self) -> Result<(), Refusal> {
+    pub fn finish(&self) -> Result<(), DirectoryRefusal> {
         let Record { aside_name, .. } = self.own_record()?;
         self.flush_exchange()?;
 
@@ -152,7 +159,7 @@ impl Exchange {
     }
 
     /// Undoes steps 3 to 1.
-    pub fn reverse(&self) -> Result<(), Refusal> {
+    pub fn reverse(&self) -> Result<(), DirectoryRefusal> {
         let Record { aside_name, .. } = self.own_record()?;
         rename_unless_done(&self.dir.join(&aside_name), &self.staging)?;
 
@@ -170,21 +177,21 @@ impl Exchange {
     }
 
     /// Removes what was staged, while `DIR/member` is this program's.
-    pub fn clean_up(&self) -> Result<(), Refusal> {
+    pub fn clean_up(&self) -> Result<(), DirectoryRefusal> {
         assert!(self.record().is_none(), "the staged files are not the only copy");
 
         let pending = self.member.join(LOG).join(PENDING_SEGMENT);
         if pending.exists() {
-            fs::remove_file(&pending).map_err(Refusal::io("remove", &pending))?;
+            fs::remove_file(&pending).map_err(DirectoryRefusal::io("remove", &pending))?;
         }
         if self.has_staging() {
-            fs::remove_dir_all(&self.staging).map_err(Refusal::io("remove", &self.staging))?;
+            fs::remove_dir_all(&self.staging).map_err(DirectoryRefusal::io("remove", &self.staging))?;
         }
         Ok(())
     }
 
     /// The record after step 1. Errors: the next steps would change the `--wal-dir` of another data directory.
-    fn own_record(&self) -> Result<Record, Refusal> {
+    fn own_record(&self) -> Result<Record, DirectoryRefusal> {
         let record = self.record().expect("the directories have been exchanged");
         check_not_copied(&self.dir, &self.staging)?;
         check_not_copied(&self.dir, &self.dir.join(&record.aside_name))?;
@@ -206,7 +213,7 @@ impl Exchange {
 
     /// Moves the segments of this program, and links its member directory to their new place.
     /// Errors: there are none, because an operator has removed them.
-    fn move_own_log(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
+    fn move_own_log(&self, from: &Path, to: &Path) -> Result<(), DirectoryRefusal> {
         let is_own = |name: &String| is_own_file(&format!("{LOG}/{name}"));
         let move_all = || {
             for name in names(from)?.into_iter().filter(is_own) {
@@ -222,17 +229,17 @@ impl Exchange {
                 .filter(|path| path.exists())
                 .try_for_each(flush_directory)
         };
-        move_all().map_err(Refusal::io("move the log in", from))
+        move_all().map_err(DirectoryRefusal::io("move the log in", from))
     }
 
-    fn flush_exchange(&self) -> Result<(), Refusal> {
+    fn flush_exchange(&self) -> Result<(), DirectoryRefusal> {
         let flushed = flush_directory(&self.dir).and_then(|()| flush_directory(&self.staging));
-        flushed.map_err(Refusal::io("flush directory", &self.dir))
+        flushed.map_err(DirectoryRefusal::io("flush directory", &self.dir))
     }
 
-    fn create_directory(&self, path: &Path) -> Result<(), Refusal> {
+    fn create_directory(&self, path: &Path) -> Result<(), DirectoryRefusal> {
         create_private(path)?;
-        self.settle(path).map_err(Refusal::io("create directory", path))
+        self.settle(path).map_err(DirectoryRefusal::io("create directory", path))
     }
 
     /// Makes a new file or directory durable. If root has created it, it goes to the user of the member.
@@ -247,11 +254,11 @@ impl Exchange {
     }
 }
 
-fn rename_unless_done(from: &Path, to: &Path) -> Result<(), Refusal> {
+fn rename_unless_done(from: &Path, to: &Path) -> Result<(), DirectoryRefusal> {
     if !to.exists() {
-        fs::rename(from, to).map_err(Refusal::io("rename", from))?;
+        fs::rename(from, to).map_err(DirectoryRefusal::io("rename", from))?;
     }
-    flush_parent(to).map_err(Refusal::io("flush the directory of", to))
+    flush_parent(to).map_err(DirectoryRefusal::io("flush the directory of", to))
 }
 
 fn flush_parent(path: &Path) -> io::Result<()> {

@@ -37,7 +37,7 @@ pub struct Keys {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum KeysOutcome {
     Equal {
         revision: i64,
     },
@@ -68,7 +68,12 @@ impl Keys {
     }
 
     /// `compacted`: the compact revision of this member.
-    pub async fn compare(&mut self, status: &StatusResponse, compacted: i64, is_verified: bool) -> Outcome {
+    pub async fn compare(
+        &mut self,
+        status: &StatusResponse,
+        compacted: i64,
+        is_verified: bool,
+    ) -> KeysOutcome {
         let previous = std::mem::replace(&mut self.compacted, compacted);
         let mut etcds = self.peers.members();
         etcds.sort_by_key(|member| *member == status.leader);
@@ -79,17 +84,17 @@ impl Keys {
         let mut outcome = self.poll(&witnesses, revision, true).await;
         // An etcd that has not recorded the hash of the latest compaction would compute it, but it refuses an earlier
         // one.
-        if outcome == Outcome::Undecided && 0 < previous && previous < compacted {
+        if outcome == KeysOutcome::Undecided && 0 < previous && previous < compacted {
             let witnesses: Vec<_> = etcds.iter().copied().map(Witness::Etcd).collect();
             outcome = self.poll(&witnesses, previous, false).await;
         }
         let has_only_leader = etcds == [status.leader] && !may_ask_leader(status);
-        if outcome == Outcome::Undecided && has_only_leader { Outcome::Deferred } else { outcome }
+        if outcome == KeysOutcome::Undecided && has_only_leader { KeysOutcome::Deferred } else { outcome }
     }
 
     /// Asks one witness, and further ones only while most have another hash. They compute one after the other, so that
     /// they do not slow down a majority.
-    async fn poll(&mut self, witnesses: &[Witness], revision: i64, is_newest: bool) -> Outcome {
+    async fn poll(&mut self, witnesses: &[Witness], revision: i64, is_newest: bool) -> KeysOutcome {
         let mut own = None;
         let mut balance = 0;
         for witness in witnesses {
@@ -106,11 +111,11 @@ impl Keys {
                 balance -= 1;
             }
             if balance > 0 {
-                return Outcome::Equal { revision: own.revision };
+                return KeysOutcome::Equal { revision: own.revision };
             }
         }
         own.filter(|_| balance < 0)
-            .map_or(Outcome::Undecided, |own| Outcome::Different { revision: own.revision })
+            .map_or(KeysOutcome::Undecided, |own| KeysOutcome::Different { revision: own.revision })
     }
 
     async fn ask(&mut self, witness: Witness, revision: i64) -> Option<Hash> {

@@ -6,7 +6,7 @@
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::lease::LeaseRecord;
 use holdfast_net::core_handle::CoreHandle;
-use holdfast_net::from_etcd::{Client, EtcdPeers};
+use holdfast_net::from_etcd::{EtcdConnection, EtcdPeers};
 
 use super::{Finding, backup_from};
 
@@ -20,7 +20,7 @@ const TTL_MIN_S: i64 = 75;
 const CONFIRMATIONS: u32 = 20;
 
 #[derive(Default)]
-pub struct Leases {
+pub struct LeaseComparison {
     /// The last lease that was equal, while others remain to be compared.
     last: Option<LeaseId>,
     /// The lease that differs.
@@ -29,7 +29,7 @@ pub struct Leases {
     is_complete: bool,
 }
 
-impl Leases {
+impl LeaseComparison {
     pub fn finding(&self) -> Finding {
         match (self.differing, self.is_complete) {
             (Some(_), _) => Finding::Different,
@@ -56,7 +56,7 @@ impl Leases {
             self.last = Some(lease.id);
         }
         if remaining.len() <= LEASES_MAX {
-            *self = Leases { last: None, differing: None, is_complete: true };
+            *self = LeaseComparison { last: None, differing: None, is_complete: true };
         }
         Some(())
     }
@@ -65,7 +65,7 @@ impl Leases {
 struct Leader<'a> {
     peers: &'a EtcdPeers,
     member: MemberId,
-    client: Client,
+    client: EtcdConnection,
 }
 
 impl Leader<'_> {

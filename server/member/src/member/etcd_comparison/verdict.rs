@@ -11,13 +11,13 @@ use super::Finding;
 use crate::disk::from_etcd::VERDICT_FILE;
 
 /// Shape: one of the words `equal` and `different`, and a line feed.
-pub struct Verdict {
+pub struct ComparisonFile {
     path: PathBuf,
 }
 
-impl Verdict {
-    pub fn new(member: &Path) -> Verdict {
-        Verdict { path: member.join(VERDICT_FILE) }
+impl ComparisonFile {
+    pub fn new(member: &Path) -> ComparisonFile {
+        ComparisonFile { path: member.join(VERDICT_FILE) }
     }
 
     pub fn read(&self) -> Finding {

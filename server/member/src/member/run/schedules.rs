@@ -29,7 +29,7 @@ const CLIENTS: usize = 3;
 /// A member whose workers run as tasks.
 struct RunningMember {
     core_handle: CoreHandle,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<WorkerEvent>,
     core: JoinHandle<Result<(), ExitReason>>,
     workers: Vec<JoinHandle<()>>,
 }
@@ -97,7 +97,7 @@ async fn stop_and_restart(disk_fails: bool) {
         disk.fail(Some(("Write", Errno::IO)))
     } else {
         // Nothing else ends the loop, so that it is still running.
-        member.events.send(Event::Stop).expect("the loop runs")
+        member.events.send(WorkerEvent::Stop).expect("the loop runs")
     }
     let ended = member.end().await;
     match ended {
@@ -122,7 +122,7 @@ async fn stop_and_restart(disk_fails: bool) {
             other => panic!("{key:?} was acknowledged: {other:?}"),
         }
     }
-    next.events.send(Event::Stop).expect("the loop runs");
+    next.events.send(WorkerEvent::Stop).expect("the loop runs");
     next.end().await.expect("the member was stopped by the test");
 }
 

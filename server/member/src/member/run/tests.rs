@@ -9,13 +9,13 @@ use holdfast_core::status::Status;
 use rustix::io::Errno;
 
 use super::*;
-use crate::config::{ReadContext, StartAction, parse};
+use crate::config::{FlagContext, StartAction, parse};
 use crate::disk::test_disk::TestDisk;
 
 pub(super) fn config() -> ServerConfig {
     // Short ticks make the first election fast.
     let arguments = ["--name=m", "--heartbeat-interval=5", "--election-timeout=25"].map(str::to_owned);
-    match parse(&arguments, &ReadContext::EMPTY) {
+    match parse(&arguments, &FlagContext::EMPTY) {
         Ok(StartAction::Run(config)) => *config,
         other => panic!("{other:?}"),
     }
@@ -36,14 +36,14 @@ pub(super) fn host<D: Disk>(disk: &D) -> Host<D> {
 }
 
 /// Starts a member and waits until it can serve clients.
-async fn start_serving(disk: &TestDisk) -> Member {
+async fn start_serving(disk: &TestDisk) -> StartedMember {
     let member = start(&config(), Limits::default(), host(disk)).await;
     let mut member = member.expect("the directory is valid");
     (&mut member.published).await.expect("the member publishes itself");
     member
 }
 
-async fn put(member: &Member, key: &'static str, value: &'static str) -> Result<i64, Status> {
+async fn put(member: &StartedMember, key: &'static str, value: &'static str) -> Result<i64, Status> {
     let key = Bytes::from_static(key.as_bytes());
     let value = Bytes::from_static(value.as_bytes());
     match member
@@ -56,7 +56,7 @@ async fn put(member: &Member, key: &'static str, value: &'static str) -> Result<
     }
 }
 
-async fn get(member: &Member, key: &'static str) -> Option<Bytes> {
+async fn get(member: &StartedMember, key: &'static str) -> Option<Bytes> {
     let key = Bytes::from_static(key.as_bytes());
     match member
         .core_handle
@@ -68,8 +68,8 @@ async fn get(member: &Member, key: &'static str) -> Option<Bytes> {
     }
 }
 
-async fn stop(mut member: Member) {
-    member.events.send(Event::Stop).expect("the loop runs");
+async fn stop(mut member: StartedMember) {
+    member.events.send(WorkerEvent::Stop).expect("the loop runs");
     (&mut member.core.ended)
         .await
         .expect("the loop does not panic")

@@ -29,7 +29,7 @@ fn list(at_c: Option<(u64, bool)>, removed: &[u64]) -> Result<MemberList, PeerRe
 
 /// Returns the id of the joining member or its refusal, and the milliseconds until then. Each response has the
 /// millisecond at which it arrives.
-async fn outcome(responses: Vec<(u64, Response<'static>)>) -> (Result<u64, Refusal>, u128) {
+async fn outcome(responses: Vec<(u64, Response<'static>)>) -> (Result<u64, JoinRefusal>, u128) {
     let cluster =
         parse_initial_cluster("a=http://a:2380,b=http://b:2380,c=http://c:2380").expect("it is valid");
     let began = Instant::now();
@@ -74,12 +74,12 @@ async fn replaced_member_gets_the_new_id_whichever_list_is_first() {
 async fn outdated_list_does_not_hide_an_earlier_start() {
     let responses =
         vec![(0, ("a", list(Some((3, UNSTARTED)), &[]))), (700, ("b", list(Some((3, STARTED)), &[])))];
-    assert_eq!(outcome(responses).await, (Err(Refusal::AlreadyStarted(MemberId(3))), 700));
+    assert_eq!(outcome(responses).await, (Err(JoinRefusal::AlreadyStarted(MemberId(3))), 700));
 }
 
 #[tokio::test(start_paused = true)]
 async fn mistakes_are_refused_at_the_timeout() {
-    assert_eq!(outcome(Vec::new()).await, (Err(Refusal::NoList), 10_000));
+    assert_eq!(outcome(Vec::new()).await, (Err(JoinRefusal::NoList), 10_000));
     let (never_added, took_ms) =
         outcome(vec![(0, ("a", list(None, &[]))), (0, ("b", list(None, &[])))]).await;
     let text = never_added.expect_err("the member is in no list").to_string();

@@ -13,14 +13,14 @@ const HOSTS_MAX: usize = 16;
 
 /// A place for one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host {
+pub struct ListedHost {
     pub name: String,
     pub urls: Vec<String>,
 }
 
-impl Host {
-    pub fn of(member: &Member) -> Host {
-        Host { name: member.name.clone(), urls: member.peer_urls.clone() }
+impl ListedHost {
+    pub fn of(member: &Member) -> ListedHost {
+        ListedHost { name: member.name.clone(), urls: member.peer_urls.clone() }
     }
 
     pub fn runs(&self, member: &Member) -> bool {
@@ -52,7 +52,7 @@ pub enum LineError {
 }
 
 /// Reads the hosts, ascending by name. This host is one of them.
-pub fn read(file: &Path, settings: &ClusterSettings) -> Result<Vec<Host>, ListError> {
+pub fn read(file: &Path, settings: &ClusterSettings) -> Result<Vec<ListedHost>, ListError> {
     let mut hosts = Vec::new();
     for (line, text) in (1..).zip(text_file::read(file)?.lines().map(str::trim)) {
         if !text.is_empty() && !text.starts_with('#') {
@@ -62,18 +62,18 @@ pub fn read(file: &Path, settings: &ClusterSettings) -> Result<Vec<Host>, ListEr
         }
     }
     let urls = settings.initial_advertise_peer_urls.iter().map(Url::to_string).collect();
-    if !hosts.contains(&Host { name: settings.name.clone(), urls }) {
+    if !hosts.contains(&ListedHost { name: settings.name.clone(), urls }) {
         return Err(ListError::NotListed { file: file.to_owned(), own: settings.own_cluster() });
     }
     hosts.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(hosts)
 }
 
-fn parse(line: &str, earlier: &[Host]) -> Result<Host, LineError> {
+fn parse(line: &str, earlier: &[ListedHost]) -> Result<ListedHost, LineError> {
     let parts = line.split_once('=').filter(|(name, url)| !name.is_empty() && !url.contains(','));
     let (name, url) = parts.ok_or(LineError::Form)?;
     let url = Url::parse(url.trim()).map_err(LineError::Url)?;
-    let host = Host { name: name.trim().to_owned(), urls: vec![url.to_string()] };
+    let host = ListedHost { name: name.trim().to_owned(), urls: vec![url.to_string()] };
     if earlier.iter().any(|other| other.name == host.name || other.urls == host.urls) {
         return Err(LineError::Duplicate);
     }

@@ -8,19 +8,19 @@ use std::fmt;
 use holdfast_core::base::MemberId;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::Report;
+use holdfast_core::node::HostReport;
 use holdfast_core::request::{Member, Request};
 use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
 use thiserror::Error;
 
-use super::list::Host;
+use super::list::ListedHost;
 use crate::peers::join::{FirstStart, has_started};
 
 /// A host with its response.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    pub host: Host,
+    pub host: ListedHost,
     pub presence: Presence,
     /// Of its member, to the one whose data the asking host has.
     pub introduction: Option<Introduction>,
@@ -49,11 +49,11 @@ pub enum Wait {
 
 /// A change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum MembershipChange {
     RemoveLost(Member),
     RemoveUnlisted(Member),
     Promote(Member),
-    AddLearner(Host),
+    AddLearner(ListedHost),
 }
 
 /// Decides how the empty host `name` starts. `seen`: all hosts of the file, including this one.
@@ -78,7 +78,8 @@ pub fn first_start(name: &str, token: &str, seen: &[Seen]) -> Result<FirstStart,
     others().filter(is_member).try_for_each(Seen::check_responds)?;
     let identity = Identity { cluster_id: list.cluster_id, member_id: member.id };
     // The founder may crash before it has stored the first entries, so the other initial members write them too.
-    let hosts = list.members.iter().map(|other| if other == member { own.clone() } else { Host::of(other) });
+    let hosts =
+        list.members.iter().map(|other| if other == member { own.clone() } else { ListedHost::of(other) });
     let initial = Some(new_cluster(name, token, hosts)).filter(|initial| initial.identity == identity);
     Ok(initial.unwrap_or_else(|| FirstStart::joining(identity, list.members.clone())))
 }
@@ -115,7 +116,7 @@ pub fn is_before_founding(seen: &[Seen]) -> bool {
     matches!(seen[0].presence, Presence::Empty) && seen.iter().all(has_no_data)
 }
 
-fn new_cluster(name: &str, token: &str, hosts: impl Iterator<Item = Host>) -> FirstStart {
+fn new_cluster(name: &str, token: &str, hosts: impl Iterator<Item = ListedHost>) -> FirstStart {
     let members = hosts.map(|host| (host.name, host.urls)).collect();
     let bootstrap = Bootstrap { token: token.to_owned(), members, name: name.to_owned() };
     FirstStart::of_new_cluster(bootstrap).expect("this host is one of them")
@@ -127,7 +128,7 @@ pub fn next_change(
     members: &[Member],
     listed: &[Seen],
     unlisted: &[Seen],
-) -> Result<Option<Change>, Wait> {
+) -> Result<Option<MembershipChange>, Wait> {
     let mut changes = Vec::new();
     let mut wait = None;
     let member_at = |seen: &Seen| members.iter().find(|member| seen.host.runs(member)).cloned();
@@ -135,24 +136,24 @@ pub fn next_change(
         match (member_at(seen), &seen.presence) {
             (Some(member), _) if member.id == leader => return Err(Wait::LeaderNotListed),
             (_, Presence::Member(_)) => wait = Some(Wait::Running(seen.host.name.clone())),
-            (member, _) => changes.extend(member.map(Change::RemoveUnlisted)),
+            (member, _) => changes.extend(member.map(MembershipChange::RemoveUnlisted)),
         }
     }
     for seen in listed {
         // A member that has not started has no name.
-        let lost = |member| Change::RemoveLost(Member { name: seen.host.name.clone(), ..member });
+        let lost = |member| MembershipChange::RemoveLost(Member { name: seen.host.name.clone(), ..member });
         match (member_at(seen), &seen.presence) {
             (Some(member), Presence::Empty) if member.is_started() => changes.push(lost(member)),
             (Some(member), Presence::Member(_)) if member.is_learner && member.is_started() => {
-                changes.push(Change::Promote(member));
+                changes.push(MembershipChange::Promote(member));
             }
             (member, Presence::Lost(id)) => changes.extend(member.filter(|it| it.id == *id).map(lost)),
             (Some(_), _) => {}
-            (None, Presence::Empty) => changes.push(Change::AddLearner(seen.host.clone())),
+            (None, Presence::Empty) => changes.push(MembershipChange::AddLearner(seen.host.clone())),
             (None, _) => wait = seen.check_responds().err().or(Some(Wait::Foreign(seen.host.name.clone()))),
         }
     }
-    match (changes.into_iter().min_by_key(Change::rank), wait) {
+    match (changes.into_iter().min_by_key(MembershipChange::rank), wait) {
         (None, Some(wait)) => Err(wait),
         (change, _) => Ok(change),
     }
@@ -167,14 +168,14 @@ pub fn lists(seen: &[Seen]) -> impl Iterator<Item = &MemberList> {
 }
 
 /// The reports of all hosts but `name` about the member `own`.
-pub fn reports(name: &str, own: Identity, seen: &[Seen]) -> Vec<Report> {
+pub fn reports(name: &str, own: Identity, seen: &[Seen]) -> Vec<HostReport> {
     seen.iter().filter(|seen| seen.host.name != name).map(|seen| seen.report(own)).collect()
 }
 
 impl Seen {
     /// A host with another cluster id has nothing to report.
-    pub fn report(&self, own: Identity) -> Report {
-        let mut report = Report::default();
+    pub fn report(&self, own: Identity) -> HostReport {
+        let mut report = HostReport::default();
         if let Presence::Member(list) = &self.presence
             && list.cluster_id == own.cluster_id
         {
@@ -195,38 +196,40 @@ impl Seen {
     }
 }
 
-impl Change {
+impl MembershipChange {
     /// The order of changes. The cluster refuses a new member while a voter is down, or while it has another learner.
     fn rank(&self) -> u8 {
         match self {
-            Change::RemoveLost(_) | Change::RemoveUnlisted(_) => 0,
-            Change::Promote(_) => 1,
-            Change::AddLearner(_) => 2,
+            MembershipChange::RemoveLost(_) | MembershipChange::RemoveUnlisted(_) => 0,
+            MembershipChange::Promote(_) => 1,
+            MembershipChange::AddLearner(_) => 2,
         }
     }
 
     pub fn request(&self, unix_s: u64) -> Request {
         match self {
-            Change::RemoveLost(member) | Change::RemoveUnlisted(member) => {
+            MembershipChange::RemoveLost(member) | MembershipChange::RemoveUnlisted(member) => {
                 Request::MemberRemove { id: member.id }
             }
-            Change::Promote(member) => Request::MemberPromote { id: member.id },
-            Change::AddLearner(host) => {
+            MembershipChange::Promote(member) => Request::MemberPromote { id: member.id },
+            MembershipChange::AddLearner(host) => {
                 Request::MemberAdd { peer_urls: host.urls.clone(), is_learner: true, unix_s }
             }
         }
     }
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for MembershipChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::RemoveLost(member) => write!(f, "remove {}, which has lost its data", member.name),
-            Change::RemoveUnlisted(member) => {
+            MembershipChange::RemoveLost(member) => {
+                write!(f, "remove {}, which has lost its data", member.name)
+            }
+            MembershipChange::RemoveUnlisted(member) => {
                 write!(f, "remove {}, which is not in the file", member.peer_urls.join(","))
             }
-            Change::Promote(member) => write!(f, "promote {}", member.name),
-            Change::AddLearner(host) => write!(f, "add {} as a learner", host.name),
+            MembershipChange::Promote(member) => write!(f, "promote {}", member.name),
+            MembershipChange::AddLearner(host) => write!(f, "add {} as a learner", host.name),
         }
     }
 }

@@ -6,12 +6,12 @@ use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
 
 use super::damaged::{ForeignData, Standing, standing};
-use super::list::{Host, read};
+use super::list::{ListedHost, read};
 use super::rules::{Seen, Wait, check_unused_voter, first_start, is_before_founding, next_change};
-use crate::config::{ReadContext, StartAction, parse};
+use crate::config::{FlagContext, StartAction, parse};
 
-fn host(number: u64) -> Host {
-    Host { name: format!("m{number}"), urls: vec![format!("http://m{number}:2380")] }
+fn host(number: u64) -> ListedHost {
+    ListedHost { name: format!("m{number}"), urls: vec![format!("http://m{number}:2380")] }
 }
 
 /// A letter for each of m0, m1 and so on: `V` is a voter, `L` a learner, `v` and `l` have not started, `-` is no
@@ -176,7 +176,7 @@ fn damaged_host_asks_only_for_the_removal_of_its_own_member() {
 #[test]
 fn mistake_in_the_file_is_reported_with_its_line() {
     let flags = ["--name=m0", "--initial-advertise-peer-urls=http://m0:2380"].map(str::to_owned);
-    let Ok(StartAction::Run(config)) = parse(&flags, &ReadContext::EMPTY) else {
+    let Ok(StartAction::Run(config)) = parse(&flags, &FlagContext::EMPTY) else {
         panic!("the flags are valid")
     };
     let file = tempfile::NamedTempFile::new().expect("a scratch file");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_api::tls::Settings;
+use holdfast_api::tls::TlsSettings;
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_api::tls::files;
 use holdfast_net::host_facts::Expiries;
@@ -60,8 +60,8 @@ struct Warning {
 
 impl ExpiryWatch {
     /// Adds the files in the `settings` of client or peer ports.
-    pub fn add(&mut self, port: &'static str, settings: &Settings) {
-        let Settings { cert_file, client_cert_file, trusted_ca_file, .. } = settings;
+    pub fn add(&mut self, port: &'static str, settings: &TlsSettings) {
+        let TlsSettings { cert_file, client_cert_file, trusted_ca_file, .. } = settings;
         let files =
             [("cert-file", cert_file), ("client-cert-file", client_cert_file), (BUNDLE, trusted_ca_file)];
         for (name, file) in files.into_iter().filter(|(_, file)| !file.is_empty()) {
@@ -208,7 +208,7 @@ mod tests {
             .expect("a certificate is created");
         let cert_file = cert_file.to_string_lossy().into_owned();
         let mut watch = ExpiryWatch::default();
-        watch.add("peer", &Settings { cert_file: cert_file.clone(), ..Settings::default() });
+        watch.add("peer", &TlsSettings { cert_file: cert_file.clone(), ..TlsSettings::default() });
         watch.check(0);
         let end = end_seconds(&read(&cert_file)[0]);
         assert_eq!(EXPIRY.with_label_values(&["peer", &cert_file]).get(), end);

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use holdfast_api::wire::Events;
 use holdfast_core::boundary::{Event, EventKind};
 
-pub struct Batch {
+pub struct EventBatch {
     events: Arc<Vec<Event>>,
     /// The events without previous values. They are created for the first watcher that did not request previous values.
     events_without_prev_kv: Option<Arc<Vec<Event>>>,
 }
 
-impl Batch {
+impl EventBatch {
     /// `events`: sorted by revision.
-    pub fn new(events: Vec<Event>) -> Batch {
-        Batch { events: Arc::new(events), events_without_prev_kv: None }
+    pub fn new(events: Vec<Event>) -> EventBatch {
+        EventBatch { events: Arc::new(events), events_without_prev_kv: None }
     }
 
     /// Returns the events from revision `next` on, without the kinds in `filtered_kinds`.

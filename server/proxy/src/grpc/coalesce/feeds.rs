@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Coalescer, Effect, FeedId, Stream, StreamId, Topic, Watcher};
+use super::{Coalescer, FeedEffect, FeedId, Stream, StreamId, Topic, Watcher};
 
 /// A watcher: its stream, and its id in the stream.
 pub type WatcherKey = (StreamId, i64);
@@ -42,7 +42,7 @@ impl Coalescer {
     }
 
     /// Attaches a watcher to the best feed. If there is none, a new feed is opened.
-    pub(super) fn attach(&mut self, key: WatcherKey, effects: &mut Vec<Effect>) {
+    pub(super) fn attach(&mut self, key: WatcherKey, effects: &mut Vec<FeedEffect>) {
         let Watcher { topic, next, .. } = self.watcher(key);
         let topic = Arc::clone(topic);
         let next = *next;
@@ -53,7 +53,7 @@ impl Coalescer {
         self.join(key, feed);
     }
 
-    fn open_feed(&mut self, topic: Arc<Topic>, next: i64, effects: &mut Vec<Effect>) -> FeedId {
+    fn open_feed(&mut self, topic: Arc<Topic>, next: i64, effects: &mut Vec<FeedEffect>) -> FeedId {
         self.feeds_created += 1;
         let id = self.feeds_created;
         // A feed never begins after the next revision, because other watchers could not use it for the events before
@@ -64,7 +64,7 @@ impl Coalescer {
             Feed { topic: Arc::clone(&topic), next: start_revision, is_live, watchers: BTreeSet::new() };
         self.feeds.insert(id, feed);
         self.topics.entry(Arc::clone(&topic)).or_default().insert(id);
-        effects.push(Effect::Open { feed: id, topic, start_revision });
+        effects.push(FeedEffect::Open { feed: id, topic, start_revision });
         id
     }
 
@@ -83,7 +83,7 @@ impl Coalescer {
     }
 
     /// Detaches a watcher from its feed, and closes the feed if it was the last one.
-    pub(super) fn detach(&mut self, key: WatcherKey, effects: &mut Vec<Effect>) {
+    pub(super) fn detach(&mut self, key: WatcherKey, effects: &mut Vec<FeedEffect>) {
         let Some(id) = self.watcher(key).feed else { return };
         if self.feed(id).watchers.len() == 1 {
             self.end_feed(id, effects);
@@ -95,8 +95,8 @@ impl Coalescer {
     }
 
     /// Closes a feed, and returns its watchers.
-    pub(super) fn end_feed(&mut self, id: FeedId, effects: &mut Vec<Effect>) -> BTreeSet<WatcherKey> {
-        effects.push(Effect::Close(id));
+    pub(super) fn end_feed(&mut self, id: FeedId, effects: &mut Vec<FeedEffect>) -> BTreeSet<WatcherKey> {
+        effects.push(FeedEffect::Close(id));
         let feed = self.feeds.remove(&id).expect("the feed exists");
         self.counts.watchers_shared -= feed.watchers.len().saturating_sub(1) as i64;
         let siblings = self.topics.get_mut(&feed.topic).expect("the topic of an open feed exists");
@@ -111,7 +111,7 @@ impl Coalescer {
     }
 
     /// Moves the watchers of a feed to another live feed that is not further ahead, so that they miss no event.
-    pub(super) fn merge(&mut self, id: FeedId, effects: &mut Vec<Effect>) {
+    pub(super) fn merge(&mut self, id: FeedId, effects: &mut Vec<FeedEffect>) {
         // The feed is gone if all of its clients were slow.
         let Some(feed) = self.feeds.get(&id) else { return };
         let is_usable = |other: &&FeedId| {
@@ -123,12 +123,12 @@ impl Coalescer {
             self.join(key, other);
         }
         if !self.progress_requests.is_empty() {
-            effects.push(Effect::RequestProgress(other));
+            effects.push(FeedEffect::RequestProgress(other));
         }
     }
 
     /// Removes a watcher. Returns false if it does not exist.
-    pub(super) fn remove(&mut self, key: WatcherKey, effects: &mut Vec<Effect>) -> bool {
+    pub(super) fn remove(&mut self, key: WatcherKey, effects: &mut Vec<FeedEffect>) -> bool {
         let has_watcher = |stream: &Stream| stream.watchers.contains_key(&key.1);
         if !self.streams.get(&key.0).is_some_and(has_watcher) {
             return false;

@@ -85,19 +85,19 @@ impl FakeCluster {
 }
 
 impl Simulation {
-    fn perform(&mut self, effects: Vec<Effect>) {
+    fn perform(&mut self, effects: Vec<FeedEffect>) {
         for effect in effects {
             match effect {
-                Effect::Open { feed, topic, start_revision } => {
+                FeedEffect::Open { feed, topic, start_revision } => {
                     assert!(start_revision <= self.cluster.revision + 1);
                     self.cluster.feeds.insert(feed, (topic, start_revision));
                 }
-                Effect::Close(feed) => drop(self.cluster.feeds.remove(&feed).expect("the feed is open")),
-                Effect::Send { stream, response } => {
+                FeedEffect::Close(feed) => drop(self.cluster.feeds.remove(&feed).expect("the feed is open")),
+                FeedEffect::Send { stream, response } => {
                     self.unread.entry(stream).or_default().push_back(response)
                 }
-                Effect::RequestProgress(_) => {}
-                Effect::End { .. } => panic!("the cluster refuses no feed"),
+                FeedEffect::RequestProgress(_) => {}
+                FeedEffect::End { .. } => panic!("the cluster refuses no feed"),
             }
         }
     }
@@ -136,7 +136,7 @@ impl Simulation {
         let (header, mut effects) = (self.cluster.header(), Vec::new());
         self.coalescer.create(
             stream,
-            Caller::default(),
+            CallerMetadata::default(),
             create,
             RangeCheck { header, refusal: None },
             &mut effects,
@@ -228,18 +228,29 @@ fn each_watcher_receives_its_events_once_and_in_order() {
     }
 }
 
-fn created(coalescer: &mut Coalescer, stream: StreamId, start_revision: i64, revision: i64) -> Vec<Effect> {
+fn created(
+    coalescer: &mut Coalescer,
+    stream: StreamId,
+    start_revision: i64,
+    revision: i64,
+) -> Vec<FeedEffect> {
     let create = pb::WatchCreateRequest { key: "k".into(), start_revision, ..Default::default() };
     let header = pb::ResponseHeader { revision, ..Default::default() };
     let mut effects = Vec::new();
     coalescer.open(stream);
-    coalescer.create(stream, Caller::default(), create, RangeCheck { header, refusal: None }, &mut effects);
+    coalescer.create(
+        stream,
+        CallerMetadata::default(),
+        create,
+        RangeCheck { header, refusal: None },
+        &mut effects,
+    );
     effects
 }
 
-fn opened(effects: &[Effect]) -> Vec<i64> {
-    let start = |effect: &Effect| match effect {
-        Effect::Open { start_revision, .. } => Some(*start_revision),
+fn opened(effects: &[FeedEffect]) -> Vec<i64> {
+    let start = |effect: &FeedEffect| match effect {
+        FeedEffect::Open { start_revision, .. } => Some(*start_revision),
         _ => None,
     };
     effects.iter().filter_map(start).collect()
@@ -266,8 +277,8 @@ fn compaction_cancels_only_watchers_of_compacted_revisions() {
     let mut effects = Vec::new();
     let received = WatchUpdate { compact_revision: 5, canceled: true, ..WatchUpdate::default() };
     coalescer.on_response(1, received, &mut effects);
-    assert_eq!(effects[0], Effect::Close(1));
-    let Effect::Send { response, .. } = &effects[1] else { panic!("{effects:?}") };
+    assert_eq!(effects[0], FeedEffect::Close(1));
+    let FeedEffect::Send { response, .. } = &effects[1] else { panic!("{effects:?}") };
     assert!(response.canceled && response.compact_revision == 5);
 }
 
@@ -278,13 +289,13 @@ fn progress_is_reported_after_all_earlier_events() {
     let (mut effects, header) =
         (Vec::new(), |revision| pb::ResponseHeader { revision, ..Default::default() });
     coalescer.request_progress(1, header(9), &mut effects);
-    assert_eq!(effects, [Effect::RequestProgress(1)]);
+    assert_eq!(effects, [FeedEffect::RequestProgress(1)]);
     effects.clear();
     coalescer.on_response(1, WatchUpdate { header: Some(header(8)), ..WatchUpdate::default() }, &mut effects);
     assert_eq!(effects, []);
     coalescer.on_response(1, WatchUpdate { header: Some(header(9)), ..WatchUpdate::default() }, &mut effects);
     let response = pb::WatchResponse { header: Some(header(9)), watch_id: -1, ..Default::default() };
-    assert_eq!(effects, [Effect::Send { stream: 1, response }]);
+    assert_eq!(effects, [FeedEffect::Send { stream: 1, response }]);
 }
 
 #[test]
@@ -297,6 +308,6 @@ fn refused_feed_ends_the_streams_of_its_watchers() {
         WatchUpdate { closed: Some("etcdserver: no leader".into()), ..WatchUpdate::default() },
         &mut effects,
     );
-    let end = Effect::End { stream: 1, why: "etcdserver: no leader".into() };
-    assert_eq!(effects, [Effect::Close(1), end]);
+    let end = FeedEffect::End { stream: 1, why: "etcdserver: no leader".into() };
+    assert_eq!(effects, [FeedEffect::Close(1), end]);
 }

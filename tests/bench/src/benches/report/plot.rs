@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::rows::{Row, Section};
-use super::verdict::Verdict;
+use super::verdict::Ranking;
 use super::{ETCD, OURS, Ratio, Results};
 use crate::benches::outage::{COURSE, COURSE_KILL_STEP, COURSE_STEP_MS, COURSE_STEPS};
 
@@ -47,9 +47,9 @@ pub fn plot(results: &Results, section: &Section) -> String {
     for (at, &(row, Ratio { median, span: (low, high) })) in rows.iter().enumerate() {
         let y = TOP + ROW_HEIGHT * (at as f64 + 0.5);
         let colour = match results.verdict(row) {
-            Some(Verdict::Holdfast) => BETTER,
-            Some(Verdict::Etcd) => WORSE,
-            Some(Verdict::Level) | None => AXIS,
+            Some(Ranking::Holdfast) => BETTER,
+            Some(Ranking::Etcd) => WORSE,
+            Some(Ranking::Level) | None => AXIS,
         };
         let (label, text_y) = (row.label.replace('&', "&amp;").replace('<', "&lt;"), y + 4.0);
         put(format_args!(r#"<text x="{}" y="{text_y}" text-anchor="end">{label}</text>"#, LEFT - 10.0));

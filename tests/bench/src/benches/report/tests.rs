@@ -2,7 +2,7 @@ use std::path::Path;
 
 use super::page::in_docs;
 use super::rows::{Row, SECTIONS, Section};
-use super::verdict::Verdict;
+use super::verdict::Ranking;
 use super::*;
 
 fn results(values: &[(&str, f64)]) -> Results {
@@ -125,11 +125,11 @@ fn quoted_figures_are_current_and_include_all_in_which_etcd_is_better() {
         }
 
         let verdict = results.verdict(row);
-        let is_etcd_better = verdict == Some(Verdict::Etcd);
+        let is_etcd_better = verdict == Some(Ranking::Etcd);
         if readme.contains(&start) {
             assert_ne!(
                 verdict,
-                Some(Verdict::Level),
+                Some(Ranking::Level),
                 "the README shows noise as a difference: {}",
                 row.label
             );

@@ -4,7 +4,7 @@ use super::rows::Row;
 use super::{ETCD, OURS, Ratio, Results, number};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Ranking {
     Holdfast,
     Etcd,
     /// Neither server has won all pairs of runs, or their medians are equal.
@@ -13,10 +13,10 @@ pub(super) enum Verdict {
 
 impl Results {
     /// `None`: only one server was measured.
-    pub(super) fn verdict(&self, row: Row) -> Option<Verdict> {
+    pub(super) fn verdict(&self, row: Row) -> Option<Ranking> {
         let [ours, etcd] = [OURS, ETCD].map(|program| self.median(row.bench, row.figure, program));
         if number(ours? / etcd?) == number(1.0) {
-            return Some(Verdict::Level);
+            return Some(Ranking::Level);
         }
 
         let [ours, etcd] = [OURS, ETCD].map(|program| self.values(row.bench, row.figure, program));
@@ -25,11 +25,11 @@ impl Results {
             |one: &[f64], other: &[f64]| one.iter().zip(other).all(|(one, other)| beats(one, other));
 
         Some(if wins_all(ours, etcd) {
-            Verdict::Holdfast
+            Ranking::Holdfast
         } else if wins_all(etcd, ours) {
-            Verdict::Etcd
+            Ranking::Etcd
         } else {
-            Verdict::Level
+            Ranking::Level
         })
     }
 
@@ -38,14 +38,14 @@ impl Results {
         let Some(verdict) = self.verdict(row) else { return String::new() };
         let cost = self.cost(row);
         let (name, factor) = match verdict {
-            Verdict::Holdfast => ("Holdfast", cost.map(Ratio::inverse)),
-            Verdict::Etcd => (ETCD, cost),
-            Verdict::Level => ("level", cost.map(Ratio::inverse)),
+            Ranking::Holdfast => ("Holdfast", cost.map(Ratio::inverse)),
+            Ranking::Etcd => (ETCD, cost),
+            Ranking::Level => ("level", cost.map(Ratio::inverse)),
         };
         let Some(Ratio { median, span: (low, high) }) = factor else { return name.to_owned() };
 
         let [median, low, high] = [median, low, high].map(number);
         let span = if low == high { String::new() } else { format!(" ({low}–{high})") };
-        if verdict == Verdict::Level { format!("{name}{span}") } else { format!("{name}, {median}x{span}") }
+        if verdict == Ranking::Level { format!("{name}{span}") } else { format!("{name}, {median}x{span}") }
     }
 }

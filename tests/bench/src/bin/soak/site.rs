@@ -6,7 +6,7 @@ use std::process::Command;
 
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{TlsDialer, TlsSettings};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::links::Links;
@@ -122,13 +122,13 @@ impl Site {
     /// Opens connections with the certificate of a user.
     pub fn transport(&self, user: &str) -> PeerTransport {
         let path = |name: &str| self.path(name).display().to_string();
-        let settings = Settings {
+        let settings = TlsSettings {
             trusted_ca_file: path("ca.pem"),
             cert_file: path(&format!("{user}.pem")),
             key_file: path(&format!("{user}.key")),
-            ..Settings::default()
+            ..TlsSettings::default()
         };
-        PeerTransport::secure(Connector::new(settings).expect("the files were just written"))
+        PeerTransport::secure(TlsDialer::new(settings).expect("the files were just written"))
     }
 
     /// A client with the role root.

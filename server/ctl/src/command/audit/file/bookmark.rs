@@ -18,12 +18,12 @@ pub struct Bookmark {
     pub position: String,
     /// The lines after `position` that are being written.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub batch: Option<Batch>,
+    pub batch: Option<LineBatch>,
 }
 
 /// Where some lines begin in the file, and with which one.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Batch {
+pub struct LineBatch {
     pub offset: u64,
     pub first_position: String,
 }
@@ -45,7 +45,7 @@ impl Bookmark {
     }
 }
 
-impl Batch {
+impl LineBatch {
     /// The rotated file in which this batch begins. Its name must begin like that of `path`, as `trail.jsonl.1` and
     /// `trail-20270105.jsonl` do.
     pub fn find_beside(&self, path: &Path) -> Option<(PathBuf, File)> {

@@ -9,16 +9,16 @@ use crate::command::audit::line;
 /// How much is read at once in the search for the start of a line.
 const CHUNK_BYTES: u64 = 64 << 10;
 
-pub struct Tail {
+pub struct FileTail {
     /// The length of the whole lines. A torn one may follow.
     whole_bytes: u64,
     /// The position in the last whole line. `None`: there is none.
     pub position: Option<String>,
 }
 
-impl Tail {
+impl FileTail {
     /// `None`: the last whole line or the torn one is not from a trail.
-    pub fn read(mut file: &File) -> io::Result<Option<Tail>> {
+    pub fn read(mut file: &File) -> io::Result<Option<FileTail>> {
         let file_bytes = file.metadata()?.len();
         let whole_bytes = after_last(file, file_bytes, |byte| byte == b'\n')?;
 
@@ -29,7 +29,7 @@ impl Tail {
         }
         if whole_bytes == 0 {
             let has_only_zeros = written_bytes == 0 && file_bytes > 0;
-            return Ok((!has_only_zeros).then_some(Tail { whole_bytes, position: None }));
+            return Ok((!has_only_zeros).then_some(FileTail { whole_bytes, position: None }));
         }
 
         let start = after_last(file, whole_bytes - 1, |byte| byte == b'\n')?;
@@ -38,7 +38,7 @@ impl Tail {
         }
         file.seek(SeekFrom::Start(start))?;
         let position = line::position_in(BufReader::new(file.take(whole_bytes - start)));
-        Ok(position.map(|position| Tail { whole_bytes, position: Some(position) }))
+        Ok(position.map(|position| FileTail { whole_bytes, position: Some(position) }))
     }
 
     /// Removes the torn line, and flushes the others, which a killed command may have left in the page cache.

@@ -34,7 +34,8 @@ fn crash(path: &Path, done: i64, written_bytes: usize) {
     resume(path, done);
 
     let mut file = TrailFile::open(path).expect("the file is a trail");
-    file.bookmark.batch = Some(Batch { offset: read(path).len() as u64, first_position: format!("p{done}") });
+    file.bookmark.batch =
+        Some(LineBatch { offset: read(path).len() as u64, first_position: format!("p{done}") });
     file.save_bookmark().expect("scratch is writable");
     file.lines.write_all(&text(done..done + 2).as_bytes()[..written_bytes]).expect("scratch is writable");
 }
@@ -79,7 +80,7 @@ fn trail_continues_after_its_file_is_renamed_or_truncated() {
     file.append(&entries(0..2)).expect("scratch is writable");
 
     fs::rename(&path, &rotated).expect("scratch is writable");
-    assert!(matches!(TrailFile::open(&path), Err(FileError::Locked(_))));
+    assert!(matches!(TrailFile::open(&path), Err(AuditFileError::Locked(_))));
     file.append(&entries(2..3)).expect("scratch is writable");
     assert_eq!([read(&rotated), read(&path)], [text(0..2), text(2..3)]);
 
@@ -113,7 +114,7 @@ fn foreign_file_is_refused_and_unchanged() {
         let path = scratch.path().join("trail");
         fs::write(&path, content).expect("scratch is writable");
 
-        assert!(matches!(TrailFile::open(&path), Err(FileError::Foreign(_))), "{content:?}");
+        assert!(matches!(TrailFile::open(&path), Err(AuditFileError::Foreign(_))), "{content:?}");
         assert_eq!(read(&path), content);
         assert!(!bookmark_path(&path).exists());
     }

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_incident::Cause;
-use holdfast_incident::scenario::Kind;
+use holdfast_incident::TroubleCause;
+use holdfast_incident::scenario::IncidentKind;
 use holdfast_incident::words::{printable, time};
 use holdfast_scenarios::table::parse_ns;
 use holdfast_sim::plan::MS;
@@ -111,7 +111,7 @@ impl IncidentArgs {
 
         if is_same {
             print_advice(recommend(scenario, table.kind, seeds)?, table, !guesses.is_empty());
-        } else if is_varied && table.kind == Kind::LostLock && count < outcomes.len() {
+        } else if is_varied && table.kind == IncidentKind::LostLock && count < outcomes.len() {
             self.print_bad_luck(scenario, variation, count)?;
         }
         print_list("The replay guesses:", &guesses);
@@ -154,7 +154,7 @@ impl IncidentArgs {
                 "Apart from the faults in the file, links and disks are fast, and the members have no load.",
             ),
             (
-                matches!(table.kind, Kind::LostLock | Kind::LateExpiry),
+                matches!(table.kind, IncidentKind::LostLock | IncidentKind::LateExpiry),
                 "The holder is etcd's Go client. It renews after a third of its TTL, and gives up after a whole one.",
             ),
             (
@@ -177,14 +177,14 @@ impl IncidentArgs {
     }
 }
 
-fn subject(kind: Kind, outcomes: &[Option<Outcome>]) -> &'static str {
+fn subject(kind: IncidentKind, outcomes: &[Option<Outcome>]) -> &'static str {
     let has_outlived_holder = |outcome: &Outcome| outcome.answer.happened_at_ms().is_none();
     match kind {
-        Kind::Leader => "the leader is lost",
-        Kind::LostLock if outcomes.iter().flatten().any(has_outlived_holder) => "the lock is lost",
-        Kind::LostLock => "the lease expires",
-        Kind::LateExpiry => "the lease expires late",
-        Kind::SplitBrain => "the brain is split",
+        IncidentKind::Leader => "the leader is lost",
+        IncidentKind::LostLock if outcomes.iter().flatten().any(has_outlived_holder) => "the lock is lost",
+        IncidentKind::LostLock => "the lease expires",
+        IncidentKind::LateExpiry => "the lease expires late",
+        IncidentKind::SplitBrain => "the brain is split",
     }
 }
 
@@ -202,18 +202,22 @@ fn print_advice(advice: Option<Advice>, table: &IncidentTable, has_guesses: bool
              A leader that falls silent for good is replaced only after as long.",
             variation.election_ns.unwrap_or_default() / MS
         ),
-        None if table.kind == Kind::LostLock && table.cause == Cause::SilentHolder => println!(
-            "No setting would have helped, unless the holder was only paused or cut off.\n\
+        None if table.kind == IncidentKind::LostLock && table.cause == TroubleCause::SilentHolder => {
+            println!(
+                "No setting would have helped, unless the holder was only paused or cut off.\n\
              Its own log shows that. To outlast a pause, it needs a TTL of one and a half times the pause, plus 3 s."
-        ),
+            )
+        }
         None => {
             let reason = match table.kind {
-                Kind::Leader => "No election timeout of up to 20 s keeps the leader.",
-                Kind::LostLock => "The lock is also lost with a TTL that is far longer than the incident.",
-                Kind::LateExpiry => {
+                IncidentKind::Leader => "No election timeout of up to 20 s keeps the leader.",
+                IncidentKind::LostLock => {
+                    "The lock is also lost with a TTL that is far longer than the incident."
+                }
+                IncidentKind::LateExpiry => {
                     "Each new leader prolongs all leases, and no timeout below the TTL avoids that."
                 }
-                Kind::SplitBrain => "No timeout keeps an operator from starting a second cluster.",
+                IncidentKind::SplitBrain => "No timeout keeps an operator from starting a second cluster.",
             };
             println!("No setting would have helped.\n{reason}");
         }

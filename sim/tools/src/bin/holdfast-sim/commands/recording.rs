@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use holdfast_core::base::Instant;
 use holdfast_core::request::{RangeRequest, Response};
-use holdfast_incident::recording::{Ending, Replay};
+use holdfast_incident::recording::{RecordedRun, ReplayEnd};
 use holdfast_incident::words::printable;
 use holdfast_sim::threads::panic_message;
 use holdfast_sim::workload::prefix_end;
@@ -41,14 +41,15 @@ pub struct Recording {
     prefix: bool,
 }
 
-type FileReplay = Replay<BufReader<File>>;
+type FileReplay = RecordedRun<BufReader<File>>;
 
 impl Recording {
     /// Exit code 0: all turns are identical; 1: one differs; 2: the file cannot be read; 10: an assertion has failed.
     pub fn run(&self) -> ExitCode {
         let refuse_file = |why: &dyn std::fmt::Display| refuse(&format!("{}: {why}", self.file.display()));
-        let opened =
-            File::open(&self.file).map_err(Into::into).and_then(|file| Replay::open(BufReader::new(file)));
+        let opened = File::open(&self.file)
+            .map_err(Into::into)
+            .and_then(|file| RecordedRun::open(BufReader::new(file)));
         let mut replay = match opened {
             Ok(replay) => replay,
             Err(error) => return refuse_file(&error),
@@ -64,7 +65,7 @@ impl Recording {
                 return ExitCode::from(ASSERTION);
             }
         };
-        if ending == Some(Ending::Differs) {
+        if ending == Some(ReplayEnd::Differs) {
             println!(
                 "The first difference is in {}: its effects are not the recorded ones.",
                 last_turn(&replay)
@@ -75,15 +76,17 @@ impl Recording {
         }
         println!("The replay is identical through {}.", last_turn(&replay));
         match ending {
-            Some(Ending::Full) => println!("The recording ends there, and the member has continued."),
-            Some(Ending::Damaged { offset }) => println!("The file is cut or damaged from byte {offset} on."),
+            Some(ReplayEnd::Full) => println!("The recording ends there, and the member has continued."),
+            Some(ReplayEnd::Damaged { offset }) => {
+                println!("The file is cut or damaged from byte {offset} on.")
+            }
             _ => {}
         }
         self.get.clone().map_or(ExitCode::SUCCESS, |key| self.print_keys(replay, key.into_vec()))
     }
 
     /// Repeats turns. Returns `None` if it has reached `--until`.
-    fn advance(&self, replay: &mut FileReplay) -> io::Result<Option<Ending>> {
+    fn advance(&self, replay: &mut FileReplay) -> io::Result<Option<ReplayEnd>> {
         let (turns, until) = match self.until {
             Some(Bound::Turn(turn)) => (turn, Instant(u64::MAX)),
             Some(Bound::Time(ns)) => (u64::MAX, Instant(ns)),

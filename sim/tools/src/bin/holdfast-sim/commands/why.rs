@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdfast_incident::scenario::Kind;
+use holdfast_incident::scenario::IncidentKind;
 use holdfast_sim::plan::Plan;
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_world;
@@ -87,8 +87,10 @@ impl Why {
     fn print_ttl(&self, scenario: &Scenario, reruns: &[Rerun]) -> Result<(), String> {
         let Some(ttl_s_max) = reruns[0].ttl_s_max() else { return Ok(()) };
 
-        if scenario.incident.as_ref().is_some_and(|table| table.kind == Kind::LostLock) {
-            match recommend(scenario, Kind::LostLock, self.seeds).map_err(|failure| failure.to_string())? {
+        if scenario.incident.as_ref().is_some_and(|table| table.kind == IncidentKind::LostLock) {
+            match recommend(scenario, IncidentKind::LostLock, self.seeds)
+                .map_err(|failure| failure.to_string())?
+            {
                 Some(Advice { variation: Variation { ttl_s: Some(ttl_s), .. }, run_count }) => println!(
                     "With a TTL of {ttl_s} s, it happens in none of {run_count} runs, even if the fault begins just \
                      before a renewal."
