@@ -122,7 +122,6 @@ impl WaiterId {
     }
 
     /// The client that `of_client` was given.
-    #[doc(hidden)]
     pub fn client(self) -> u16 {
         (self.0 >> WaiterId::NUMBER_BITS) as u16
     }

@@ -43,9 +43,11 @@ use crate::base::{Instant, LogIndex, Lsn, MemberId, StreamId, WaiterId};
 pub use crate::checkpoint::CheckpointStep;
 use crate::encoded;
 use crate::introduction::Introduction;
-use crate::memory::ProgramMemory;
+#[doc(inline)]
+pub use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
-use crate::quotas::{GroupUse, QuotaRules};
+#[doc(inline)]
+pub use crate::quotas::{GroupUse, QuotaRules};
 use crate::request::{Credentials, Request, Response, Secret};
 use crate::stamp::ClientAddress;
 use crate::status::Status;
@@ -110,7 +112,7 @@ pub enum Input {
     DamagedLog(Lsn),
     /// The memory outside of the node has changed.
     ProgramMemory(ProgramMemory),
-    /// An operator has replaced the [`quotas`](crate::quotas) for prefixes. The earlier rules apply until the node has
+    /// An operator has replaced the quotas for prefixes. The earlier rules apply until the node has
     /// counted the new groups.
     PrefixQuotas(#[serde(with = "encoded")] Arc<QuotaRules>),
     /// An operator has given up what the [`Doubt`](crate::ledger::Doubt) with this id protects.

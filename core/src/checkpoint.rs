@@ -4,7 +4,7 @@
 //! the bytes of a file, `files` plans the operations on the disk, and `Scrub` checks the files that are there.
 
 pub mod files;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "only our own crates use these items")]
 mod format;
 mod scrub;
 

@@ -14,7 +14,6 @@ use crate::txn::Operations;
 
 /// What an applied entry has requested, and with which result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EntryReport {
     pub index: LogIndex,
     pub header: CommandHeader,
@@ -30,7 +29,6 @@ pub struct EntryReport {
 
 /// The content of an entry, with the part of the state that it may replace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Subject {
     /// Any other command. A txn lacks its compares and operations.
     Command(Action),

@@ -5,7 +5,6 @@
 
 /// The names and sizes of the budgets, queues, exemptions and tables that are in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Holdings(pub Vec<(&'static str, u64)>);
 
 impl Holdings {

@@ -89,7 +89,6 @@ pub(crate) struct Recollection {
 
 /// Why two members must not exchange messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Objection {
     /// Their data began with different restores or forced starts, or only one of them with such a start.
     OtherHistory,

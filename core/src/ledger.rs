@@ -62,7 +62,6 @@ pub struct Doubt {
 
 /// Why a member doubts its log. A later cause is more serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum DoubtCause {
     /// A majority of the voters lacks an entry that another member knows to be committed. One of them has lost it, but
     /// nothing shows which.
@@ -113,7 +112,6 @@ impl Ledger {
     }
 
     /// The last frame that this member has seen of another one, if that was in this run.
-    #[doc(hidden)]
     pub fn frame_of(&self, member: MemberId, run: u64) -> Option<Lsn> {
         self.sightings.get(&member).filter(|sighting| sighting.run == run).map(|sighting| sighting.frame)
     }

@@ -4,8 +4,8 @@
 //! runs it on real disks and networks, the simulator on simulated ones.
 //!
 //! A program opens a [`Node`], passes it each [`Input`], and performs each [`Effect`] that it returns. [`boundary`]
-//! describes the whole interface, and [`Options`] its optional parts. To keep data, the program plans its writes with
-//! [`wal`] and [`checkpoint`], and reads them after a restart with [`recover`].
+//! describes the whole interface, and [`Options`] its optional parts. To keep data, the program plans its writes, and
+//! reads them after a restart, with [`storage`].
 //!
 //! To run a whole member in your process, with its disk and its ports, use `holdfast_server::embed` instead.
 //!
@@ -48,15 +48,11 @@
 //!
 //! let Some(Ok(Response::Put(response))) = reply else { panic!("the put has failed: {reply:?}") };
 //! assert_eq!(response.header.revision, 2);
-//! # Ok::<(), holdfast_core::node::BootError>(())
+//! # Ok::<(), holdfast_core::BootError>(())
 //! ```
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, clippy::print_stderr, clippy::print_stdout, clippy::unwrap_used)]
-#![cfg_attr(
-    internals,
-    allow(missing_docs, reason = "only the items for other programs need a description each")
-)]
 
 #[doc(inline)]
 pub use admit::AdmitConfig;
@@ -66,96 +62,77 @@ pub use boundary::{Effect, Effects, Input, Limits};
 pub use check::RequestLimits;
 #[doc(inline)]
 pub use members::Bootstrap;
-pub use node::{Boot, Config, Node, Start};
-pub use options::{Options, TestOptions};
+pub use node::{AutoCompaction, Boot, BootError, Config, Gauges, IntegrityChecks, Node, Start};
+pub use options::Options;
 pub use request::{Credentials, Request, Response};
 #[doc(inline)]
 pub use stamp::ClientAddress;
-pub use status::Status;
+pub use status::{Code, Status};
+
+use self::internal::*;
+use self::storage::*;
 
 pub mod base;
 pub mod boundary;
-pub mod checkpoint;
-pub mod cluster_version;
-pub mod disk;
 pub mod introduction;
-pub mod ledger;
-pub mod memory;
-pub mod node;
 pub mod peer;
-pub mod quotas;
-pub mod recover;
 pub mod request;
-pub mod status;
 pub mod verdict;
-pub mod wal;
 
-// Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need
-// them. `cargo doc-internals` documents them.
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod admit;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod apply;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod auth;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod backup;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod changes;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod check;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod clients;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod codec;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod command;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod conf;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod driver;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod entry_report;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod etcd_peer;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod holdings;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod lease;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod members;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod mvcc;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod past;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod permit;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod raft;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod range;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod read;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod seen;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod sizes;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod snapshot;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod stamp;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod state;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod to_etcd;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod txn;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod url;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod watch;
-#[cfg_attr(not(internals), doc(hidden))]
-pub mod work;
+/// The files of a member: what to write, and how to read it after a restart.
+#[path = ""]
+pub mod storage {
+    pub mod checkpoint;
+    pub mod disk;
+    pub mod ledger;
+    pub mod recover;
+    pub mod wal;
+}
+
+/// What Holdfast's own server, tools and simulator use besides. It may change in any release.
+#[doc(hidden)]
+#[path = ""]
+pub mod internal {
+    pub mod admit;
+    pub mod apply;
+    pub mod auth;
+    pub mod backup;
+    pub mod changes;
+    pub mod check;
+    pub mod clients;
+    pub mod cluster_version;
+    pub mod codec;
+    pub mod command;
+    pub mod conf;
+    pub mod driver;
+    pub mod entry_report;
+    pub mod etcd_peer;
+    pub mod holdings;
+    pub mod lease;
+    pub mod members;
+    pub mod memory;
+    pub mod mvcc;
+    pub mod past;
+    pub mod permit;
+    pub mod quotas;
+    pub mod raft;
+    pub mod range;
+    pub mod read;
+    pub mod seen;
+    pub mod sizes;
+    pub mod snapshot;
+    pub mod stamp;
+    pub mod state;
+    pub mod to_etcd;
+    pub mod txn;
+    pub mod url;
+    pub mod watch;
+    pub mod work;
+
+    pub use crate::node::{ElectionStatus, LogProgress, Queues, REVISION_INTERVAL_NS, transfer_id};
+    pub use crate::options::TestOptions;
+    pub use crate::trust::{HostReport, MajorityRuns, Remains};
+}
 
 mod byte_queue;
 mod encoded;
@@ -165,5 +142,7 @@ mod keyset;
 mod kv_fixture;
 #[cfg(test)]
 mod memory_disk;
+mod node;
 mod options;
+mod status;
 mod trust;

@@ -42,7 +42,6 @@ const SHORT_PERCENT: u64 = 80;
 
 /// A memory limit, divided by what a member holds at the moment. Units: bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Shares {
     /// The whole.
     pub limit_bytes: u64,
@@ -210,7 +209,6 @@ impl Room {
 
 /// The memory of a member by its use, in bytes, as the allocator counts it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryAccount {
     /// The existing keys with their newest values.
     pub key_bytes: u64,

@@ -65,16 +65,12 @@ mod turn;
 mod versions;
 mod view;
 
-pub use crate::boundary::PastSize;
-pub use crate::trust::{HostReport, MajorityRuns, Remains};
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
-#[doc(hidden)]
 pub use disk_race::LogProgress;
 pub use figures::{ElectionStatus, Gauges, Queues};
 pub use integrity::IntegrityChecks;
 pub(crate) use open::resume;
 pub use open::{Boot, BootError, Config, Start};
-#[doc(hidden)]
 pub use transfer::transfer_id;
 
 #[cfg(test)]

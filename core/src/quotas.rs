@@ -3,11 +3,11 @@
 //! Each member applies its own rules before it proposes a write, so they are not part of the replicated state.
 //!
 //! ```
-//! use holdfast_core::quotas::QuotaRules;
+//! use holdfast_core::internal::quotas::QuotaRules;
 //!
 //! let rules: QuotaRules = "/teams/*/ 100MiB\n/teams/core/ none".parse()?;
 //! assert_eq!(rules.group_of(b"/teams/web/key"), Some(&b"/teams/web/"[..]));
-//! # Ok::<(), holdfast_core::quotas::RuleError>(())
+//! # Ok::<(), holdfast_core::internal::quotas::RuleError>(())
 //! ```
 
 mod text;
@@ -65,7 +65,6 @@ pub(crate) struct Match<'a> {
 
 /// The keys that share a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupUse {
     /// What they begin with. It ends in `*/` for the groups that were too many to be counted apart.
     pub prefix: Vec<u8>,

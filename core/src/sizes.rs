@@ -7,7 +7,6 @@ macro_rules! sizes {
     ($($(#[$doc:meta])* $name:ident = $default:expr,)*) => {
         /// The sizes that one member uses. Like `Limits`, they never affect the result of an entry.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub struct Sizes { $($(#[$doc])* pub $name: u32,)* }
 
         impl Default for Sizes {

@@ -273,7 +273,6 @@ pub struct StateDecoder {
 
 /// How much of a state the first records of a checkpoint contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Decoded {
     /// Users, leases or keys of the compact revision may be missing.
     TooLittle,

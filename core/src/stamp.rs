@@ -25,7 +25,6 @@ use crate::base::Revision;
 
 /// When a change was made, and by whom.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Stamp {
     /// The leader's time, in milliseconds since 1970. `None`: its clock was wrong.
     pub unix_ms: Option<i64>,

@@ -6,7 +6,6 @@ pub const BYTES_PER_UNIT: u64 = 1024;
 
 /// The units of work that a turn has done. The last key of a slice counts only as far as the slice had work left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TurnWork {
     /// Entries: at most `work_max`.
     pub applying: u64,

@@ -2,18 +2,16 @@
 //! unchanged.
 
 use bytes::Bytes;
-use holdfast_core::Options;
-use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
-use holdfast_core::check::RequestLimits;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, IntegrityChecks, Node, Start};
+use holdfast_core::internal::admit::AdmitConfig;
+use holdfast_core::internal::check::RequestLimits;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::members::Bootstrap;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::{Credentials, PutRequest, RangeRequest, Request, Response};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
+use holdfast_core::{Boot, Config, IntegrityChecks, Node, Options, Start, Status};
 
 const TURN_NS: u64 = 100_000_000;
 

@@ -9,8 +9,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
+use holdfast_core::Status;
 use holdfast_core::request::Response;
-use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::Code;
 

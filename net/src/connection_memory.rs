@@ -1,4 +1,4 @@
-//! Connects the ports to the account of clients (`holdfast_core::clients`): asks it, and does what it answers.
+//! Connects the ports to the account of clients (`holdfast_core::internal::clients`): asks it, and does what it answers.
 //!
 //! All threads that serve connections share the account under one lock. A call takes it about eight times.
 
@@ -19,10 +19,10 @@ pub(crate) use connection::unsent_bytes;
 use holdfast_core::Node;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::UNREAD_NS;
-use holdfast_core::clients::{
+use holdfast_core::internal::clients::{
     Account, AccountAnswer, ConnectionId, Decision, Grant, Holding, InNode, Need, Shortage,
 };
-use holdfast_core::memory::{ClientShare, MODEST_BYTES};
+use holdfast_core::internal::memory::{ClientShare, MODEST_BYTES};
 use holdfast_core::request::Credentials;
 use tokio::sync::oneshot;
 use tonic::Status;

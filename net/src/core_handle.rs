@@ -19,13 +19,12 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::ClientsResponse;
 pub use holdfast_api::server_info::ServerInfo;
-use holdfast_core::ClientAddress;
-use holdfast_core::auth::ROOT;
 use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{StreamOp, WatchResponse};
-use holdfast_core::clients::MemoryHolder;
+use holdfast_core::internal::auth::ROOT;
+use holdfast_core::internal::clients::MemoryHolder;
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::status::Status;
+use holdfast_core::{ClientAddress, Status};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::gate::Gate;

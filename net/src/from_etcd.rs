@@ -2,7 +2,7 @@
 //!
 //! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So
 //! `dial` receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have
-//! requests of their own. The node sees only its usual messages, within the limits of `holdfast_core::etcd_peer`.
+//! requests of their own. The node sees only its usual messages, within the limits of `holdfast_core::internal::etcd_peer`.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
 
@@ -24,10 +24,10 @@ use std::time::{Duration, Instant};
 pub use client::{EtcdConnection, Hash, RequestError, is_etcd};
 use comparison::Comparisons;
 pub use comparison::{EtcdLeader, Users};
+use holdfast_core::Node;
 use holdfast_core::base::{LogIndex, MemberId};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::etcd_peer::may_come_from_etcd;
-use holdfast_core::node::Node;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::etcd_peer::may_come_from_etcd;
 use holdfast_core::peer::PeerMessage;
 use holdfast_etcd_files::directory::messages::RaftMessage;
 pub use holdfast_etcd_files::directory::remedy_for_version;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::{Event, Gap, TimelineRequest, TimelineResponse};
-use holdfast_core::past::Unknown;
+use holdfast_core::internal::past::Unknown;
 use tokio::sync::{mpsc, oneshot};
 
 /// The revision of the member's state at a point in time.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use holdfast_core::clients::MemoryHolder;
+use holdfast_core::internal::clients::MemoryHolder;
 use http_body::Frame;
 use tokio::time::Instant;
 use tonic::body::Body;

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use holdfast_core::clients::{HoldingKind, Need};
+use holdfast_core::internal::clients::{HoldingKind, Need};
 use tonic::Status;
 
 use crate::connection_memory::{Charge, Connection, ConnectionMemory, OpenSocket, lock};

@@ -45,7 +45,7 @@ pub use election::ElectionService;
 pub use health::HealthService;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
-use holdfast_core::changes::{ChangesAnswer, ChangesQuery};
+use holdfast_core::internal::changes::{ChangesAnswer, ChangesQuery};
 use holdfast_core::request as core;
 pub use journal::JournalService;
 pub use kv::KvService;
@@ -121,7 +121,7 @@ async fn call_core_holding(
         None => call.await?,
         Some(deadline) => tokio::time::timeout(deadline, call)
             .await
-            .unwrap_or(Ok(Received::of(Err(holdfast_core::status::Status::ContextDeadlineExceeded))))?,
+            .unwrap_or(Ok(Received::of(Err(holdfast_core::Status::ContextDeadlineExceeded))))?,
     };
     let (response, held) = received.convert(refusal)?;
     if let Some(held) = &held {

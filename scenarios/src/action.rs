@@ -6,7 +6,7 @@
 use std::mem::discriminant;
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::state::STATE_VERSION;
 
 use crate::fields::{Fields, Kind, Kinds, Visit};
 use crate::filter::{FilterAction, MESSAGE_KINDS, MessageFilter};
@@ -523,7 +523,6 @@ named_enum! {
 
 named_enum! {
     /// What an operator does to the files of a member.
-    #[non_exhaustive]
     pub enum Accident {
         /// The disk of the log is not mounted.
         NoLog = "no_log",

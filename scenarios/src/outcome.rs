@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use holdfast_core::Status;
 use holdfast_core::request::Response;
-use holdfast_core::status::Status;
 
 use crate::step::{Expect, ExpectedResponse};
 

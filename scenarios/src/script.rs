@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, MemberId};
-use holdfast_core::members::derive_added_member_id;
+use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 
 use crate::action::{Action, Down};

@@ -1,8 +1,8 @@
 //! The steps of a scenario: when they are performed, and what clients expect.
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::request::{Credentials, Request, Secret};
-use holdfast_core::status::Status;
 
 use crate::action::Action;
 use crate::fields::{Fields, Kind, Kinds, keys};

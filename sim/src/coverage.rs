@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::command::{Action, AuthChange, Command};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::command::{Action, AuthChange, Command};
+use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{AuthRequest, Request};
 
 use crate::history::History;

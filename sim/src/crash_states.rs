@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, LeaseId, LogIndex, Lsn, MemberId, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::recover::{self, Listed, RecoverError, Recovered};
-use holdfast_core::snapshot::StateEncoder;
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::wal::{
+use holdfast_core::internal::snapshot::StateEncoder;
+use holdfast_core::internal::state::{STATE_VERSION, State};
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::recover::{self, Listed, RecoverError, Recovered};
+use holdfast_core::storage::wal::{
     Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, Identity, Layout, LayoutConfig,
 };
 use holdfast_scenarios::DamageKind;

@@ -5,13 +5,13 @@ mod cut;
 mod node;
 mod rare;
 
+use holdfast_core::Status;
 use holdfast_core::base::{KeyValue, LeaseId, MemberId};
 use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{
     Compare, CompareResult, CompareUnion, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp,
     Response, ResponseOp, TxnRequest,
 };
-use holdfast_core::status::Status;
 use holdfast_incident::words::printable;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::{

@@ -19,7 +19,7 @@ mod page;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use holdfast_core::disk::is_zero;
+use holdfast_core::storage::disk::is_zero;
 use holdfast_scenarios::{FlushFault, Occurrence, OccurrenceCounter};
 
 use crate::rng::Rng;

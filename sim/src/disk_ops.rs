@@ -1,9 +1,9 @@
 //! Performs planned disk operations on the simulated disk. Each is instant or takes the time of a flush.
 
 use bytes::Bytes;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::driver::ReliableDisk;
-use holdfast_core::recover::Listed;
+use holdfast_core::internal::driver::ReliableDisk;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::recover::Listed;
 
 use crate::disk::{DiskError, SimDisk, Sync};
 

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{EndedLease, StreamOp, WatchResponse};
-use holdfast_core::command::{Command, RequestId};
-use holdfast_core::entry_report::EntryReport;
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::command::{Command, RequestId};
+use holdfast_core::internal::entry_report::EntryReport;
+use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::status::Status;
 use holdfast_scenarios::MemberNames;
 
 use crate::oracle::auth::EntryUser;

@@ -1,6 +1,6 @@
 //! Which features have met in a run. Many bugs need two of them, so a pair that never meets is not tested.
 
-use holdfast_core::sizes::Sizes;
+use holdfast_core::internal::sizes::Sizes;
 
 use crate::marks::{Mark, Marks};
 use crate::plan::{EARLIER, Feature, Plan};

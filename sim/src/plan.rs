@@ -22,10 +22,10 @@ mod script_bounds;
 mod wipes;
 
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::{AutoCompaction, IntegrityChecks};
-use holdfast_core::sizes::Sizes;
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::LayoutConfig;
+use holdfast_core::internal::sizes::Sizes;
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::storage::wal::LayoutConfig;
+use holdfast_core::{AutoCompaction, IntegrityChecks};
 use holdfast_scenarios::{MemberNames, ScenarioStep, named_enum};
 
 use crate::disk::DiskFaults;

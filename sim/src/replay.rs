@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use holdfast_core::apply::Applier;
 use holdfast_core::base::{LogIndex, Term};
-use holdfast_core::raft::Committed;
-use holdfast_core::state::{STATE_VERSION, State};
+use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::raft::Committed;
+use holdfast_core::internal::state::{STATE_VERSION, State};
 
 use crate::checks::Violation;
 use crate::history::History;

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use holdfast_core::Status;
 use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{CheckpointStep, Effect, Note, WatchResponse};
 use holdfast_core::peer::{PeerMessage, SnapshotChunk};
 use holdfast_core::request::{RangeResponse, Response, ResponseOp, TxnResponse};
-use holdfast_core::status::Status;
 use raft::eraftpb::Message;
 
 /// Long byte strings are hashed in so many independent parts, whose multiplications the processor overlaps.

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::{Instant, LeaseId, MemberId};
 use holdfast_core::boundary::{Effect, Limits};
-use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::node::{Config, Node};
-use holdfast_core::state::{STATE_VERSION, State};
+use holdfast_core::internal::driver::{Driver, Setup};
+use holdfast_core::internal::state::{STATE_VERSION, State};
+use holdfast_core::{Config, Node};
 
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 use holdfast_sim::plan::{Plan, Profile};

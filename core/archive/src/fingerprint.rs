@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use holdfast_core::backup::Backup;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::mvcc::Record;
 
 use crate::objects::Visit;
 use crate::replay::Keys;

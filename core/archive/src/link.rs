@@ -7,7 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat};
 use holdfast_core::base::{KeyValue, LeaseId};
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::mvcc::Record;
 use prost::{Enumeration, Message};
 use sha2::{Digest as _, Sha256};
 
@@ -78,7 +78,7 @@ pub struct LinkSummary {
     #[prost(int64, tag = 9)]
     pub checked_unix_ms: i64,
     /// The result of the last check. A failure ends the generation.
-    #[prost(enumeration = "Verdict", tag = 10)]
+    #[prost(enumeration = "CheckResult", tag = 10)]
     pub verdict: i32,
     /// When the generation began.
     #[prost(int64, tag = 11)]

@@ -1,8 +1,8 @@
 //! How the plans read an archive.
 
-use holdfast_core::backup::Backup;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 
 use crate::link::{BaseFile, Link};
 use crate::names::{LinkName, Name};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::mvcc::Record;
 
 use crate::catalog::Generation;
 use crate::chain::Chain;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{Key, KeyRange, LeaseId, LogIndex};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::mvcc::Record;
 
 use crate::catalog::{Catalog, Generation};
 use crate::clock::Ambiguous;

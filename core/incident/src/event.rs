@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::AutoCompaction;
 use serde::{Deserialize, Serialize};
 
 /// The id of a member.
@@ -14,7 +14,6 @@ pub type Id = u64;
 
 /// Something that a member has noticed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TimelineEntry {
     /// Milliseconds since 1970. A member records the time of its own clock, which an `Incident` corrects.
     pub at_ms: i64,
@@ -72,7 +71,6 @@ pub(crate) const TIME_MS_MAX: i64 = 1 << 45;
 /// A field `ms` is how long the state has lasted at the time of the entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum TimelineEvent {
     Started(Box<Run>),
     /// The last entry of a run, unless the process is killed. `failure`: `None` for a shutdown.
@@ -232,7 +230,6 @@ impl TimelineEvent {
 
 /// A run of a member's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Run {
     pub cluster: u64,
     pub member: Id,
@@ -305,7 +302,6 @@ impl Run {
 
 /// A member in the list of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Peer {
     pub id: Id,
     /// Empty until the member has started.
@@ -315,7 +311,6 @@ pub struct Peer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum CampaignReason {
     /// It has not heard from a leader for an election timeout, or the leader has ended.
     Timeout,
@@ -325,7 +320,6 @@ pub enum CampaignReason {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum HandOverReason {
     /// A client has called MoveLeader.
     Request,
@@ -338,7 +332,6 @@ pub enum HandOverReason {
 /// end of the lease, and at the first attempt after an expiry. Times are relative, so that they need no correction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Renewals {
     pub lease: i64,
     /// Empty if the client has no IP address.
@@ -360,7 +353,6 @@ pub struct Renewals {
 /// A lease has expired, or a client has revoked it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LeaseEnd {
     pub lease: i64,
     pub ttl_s: i64,

@@ -30,7 +30,6 @@ enum Line {
 
 /// Why a file cannot be read at all.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IncidentFileError {
     #[error("it is not the file of an incident; `holdfastctl incident save` writes one")]
     NoHeader,
@@ -40,7 +39,6 @@ pub enum IncidentFileError {
 
 /// What is wrong with a file that could be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct IncidentDamage {
     /// The numbers of the lines that were skipped, from 1.
     pub skipped_lines: Vec<usize>,

@@ -12,7 +12,6 @@ const DEFAULTS_MS: (i64, i64) = (1000, 100);
 
 /// What is known about a cluster in a span of time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Incident {
     /// The span, in milliseconds since 1970. Earlier entries only describe the state at its beginning.
     pub since_ms: i64,
@@ -24,7 +23,6 @@ pub struct Incident {
 
 /// The timeline of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Timeline {
     pub member: Id,
     /// How far its clock was ahead when it was read. `None`: it was read from the directory of a stopped member, so its
@@ -37,7 +35,6 @@ pub struct Timeline {
 
 /// A member whose timeline could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Missing {
     /// 0 if only its address is known.
     pub member: Id,

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use holdfast_core::base::Instant;
-use holdfast_core::recover::Listed;
+use holdfast_core::storage::recover::Listed;
 use holdfast_core::{Boot, Bootstrap, Config, Effect, Input, Limits, Node, Options, Start};
 use serde::{Deserialize, Serialize};
 
@@ -81,8 +81,8 @@ impl Opening {
     /// Opens the node, at the time 0, with what recovery has found. The server and a replay both do it in this way.
     pub fn open(
         &self,
-        found: Option<holdfast_core::recover::Found>,
-    ) -> Result<Node, holdfast_core::node::BootError> {
+        found: Option<holdfast_core::storage::recover::Found>,
+    ) -> Result<Node, holdfast_core::BootError> {
         let start = self.bootstrap.clone().map_or(Start::Join, Start::New);
         let boot = match found {
             Some(found) if self.forces_new_cluster => Boot::ForceNewCluster(Box::new(found)),

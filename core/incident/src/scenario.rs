@@ -32,7 +32,6 @@ const TROUBLES_MAX: usize = 200;
 
 /// Why an answer cannot be replayed.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NoScenario {
     #[error("no leader was lost and no lease expired in this incident, so there is nothing to replay")]
     NothingHappened,

@@ -18,7 +18,6 @@ pub const ONGOING: i64 = i64::MAX / 2;
 
 /// Why a leader was lost, or a lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum TroubleCause {
     /// Messages were lost in both directions.
     Partition,

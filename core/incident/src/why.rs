@@ -29,7 +29,6 @@ const EVIDENCE_MAX: usize = 16;
 
 /// The answer to a question. All texts are whole sentences that can be printed.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct WhyAnswer {
     /// What has happened, and why.
     pub sentences: Vec<String>,

@@ -93,7 +93,6 @@ pub enum IntegrityCheck {
 
 /// A lease that has expired, or that a client has revoked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EndedLease {
     /// The id of the lease.
     pub id: LeaseId,

@@ -23,7 +23,7 @@ const LOSING_NS_MIN: u64 = 3_000_000_000;
 
 /// How far the log of the leader has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "these are the positions of Raft")]
 pub struct LogProgress {
     pub last: LogIndex,
     pub committed: LogIndex,

@@ -190,13 +190,12 @@ impl Node {
         self.work
     }
 
-    #[doc(hidden)]
+    /// How far the log has come, for traces.
     pub fn log_progress(&self) -> LogProgress {
         LogProgress::of(&self.consensus)
     }
 
     /// The open proposals of clients after this counter. `EntryReport` has the counter of an applied one.
-    #[doc(hidden)]
     pub fn proposals_after(&self, counter: u64) -> impl Iterator<Item = (u64, WaiterId)> {
         self.requests.proposals.waiters_after(counter)
     }

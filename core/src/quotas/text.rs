@@ -25,7 +25,6 @@ const MILLIONTHS_PER_PERCENT: u64 = 10_000;
 
 /// Why a text is not a list of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleError {
     /// From 1.
     pub line: usize,

@@ -32,7 +32,6 @@ const BLOCK_BYTES_PER_SHARED: u64 = 4096;
 
 /// The memory of large responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryUse {
     /// What counts against the budget.
     pub held_bytes: u64,

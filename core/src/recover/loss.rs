@@ -11,7 +11,6 @@ use crate::wal::{Identity, RawFrame, Replayed, Watermark};
 
 /// What the files outside of the log show about the earlier runs of a member.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct EarlierRuns<'a> {
     /// The contents of the watermark file, if it exists. If they are damaged, they only show that there was a log.
     pub watermark: Option<&'a [u8]>,
@@ -42,7 +41,6 @@ impl<'a> EarlierRuns<'a> {
 
 /// Why a member would start with less than it had.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Loss {
     /// The member has run before, but it has no log.

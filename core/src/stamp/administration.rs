@@ -18,7 +18,6 @@ const WAS_CHECKED: &str = "it was checked or written by this process";
 
 /// A change of users, roles or members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AdminChange {
     /// The last revision before it.
     pub revision: Revision,
@@ -30,7 +29,6 @@ pub struct AdminChange {
 
 /// Something that a change concerns, such as a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Detail {
     pub name: String,
     pub value: Vec<u8>,

@@ -18,7 +18,6 @@ pub(super) const SHORTENED: &str = "…";
 
 /// Where a request has come from, as the member saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ClientAddress {
     /// The other end of a connection.
     Tcp(SocketAddr),
@@ -28,7 +27,6 @@ pub enum ClientAddress {
 
 /// The sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StampedClient {
     /// Empty if it was no user.
     pub user: String,
@@ -45,7 +43,6 @@ pub enum Cause {
 
 /// Who has made a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Author {
     pub cause: Cause,
     /// For an expiry, the holder of the lease: the client that has requested it.
@@ -84,7 +81,6 @@ impl Author {
 
 impl ClientAddress {
     /// Appends an address, or that there is none.
-    #[doc(hidden)]
     pub fn encode(address: Option<ClientAddress>, bytes: &mut impl BufMut) {
         let Some(ClientAddress::Tcp(socket)) = address else {
             return bytes.put_u8(if address.is_some() { kind::UNIX } else { kind::UNKNOWN });
@@ -104,7 +100,6 @@ impl ClientAddress {
     }
 
     /// Takes what `encode` has appended from the front of `bytes`.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn decode(bytes: &mut &[u8]) -> Result<Option<ClientAddress>, DecodeError> {
         let ip = match take(bytes)? {

@@ -91,7 +91,6 @@ pub struct LogClock {
 
 /// Where the times of the log begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Beginning {
     /// It differs between two clusters, even if they have the same id.
     pub unix_ms: i64,

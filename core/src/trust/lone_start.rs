@@ -14,7 +14,6 @@ use crate::verdict::{Grounds, Reason, Remedy};
 
 /// A forced start would create a second cluster.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MajorityRuns {
     /// The names of the other voters that run.
     pub names: Vec<String>,

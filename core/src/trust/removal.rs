@@ -14,7 +14,6 @@ use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
 
 /// What another host says about a member that is about to start.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct HostReport {
     /// The introduction of its member to this one. `None`: it runs no member of this cluster, or is silent.
     pub introduction: Option<Introduction>,

@@ -24,7 +24,6 @@ pub(super) enum TxnStep {
 
 /// The numbers of operations in a plan, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Operations {
     pub ranges: u64,
     pub puts: u64,

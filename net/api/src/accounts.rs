@@ -1,6 +1,6 @@
 //! Users and roles as messages, with the hashes of their passwords.
 
-use holdfast_core::auth::{AuthBackup, UserBackup};
+use holdfast_core::internal::auth::{AuthBackup, UserBackup};
 use holdfast_core::request::{Permission, Secret};
 
 use crate::convert;

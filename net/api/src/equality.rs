@@ -5,7 +5,6 @@ use crate::proto::holdfast::v1::etcd_equality::Kind;
 
 /// The result of the comparisons with etcd since the member has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Equality {
     Unknown,
     /// The time and the revisions between the first and the last comparison.

@@ -1,9 +1,9 @@
 //! Finds the member that has written a file, even if the rest of its data directory is damaged.
 
-use holdfast_core::checkpoint::{self, Fault};
-use holdfast_core::disk::BLOCK_LEN;
-use holdfast_core::recover::EarlierRuns;
-use holdfast_core::wal::{HeaderError, Identity, SegmentHeader};
+use holdfast_core::storage::checkpoint::{self, Fault};
+use holdfast_core::storage::disk::BLOCK_LEN;
+use holdfast_core::storage::recover::EarlierRuns;
+use holdfast_core::storage::wal::{HeaderError, Identity, SegmentHeader};
 
 /// How many bytes at the beginning of a file `FileOwner::of` needs.
 pub const HEAD_LEN: u64 = BLOCK_LEN;

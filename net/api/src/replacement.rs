@@ -9,9 +9,9 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use holdfast_core::checkpoint;
-use holdfast_core::recover::is_own_file;
-use holdfast_core::wal::{self, Identity, watermark};
+use holdfast_core::storage::checkpoint;
+use holdfast_core::storage::recover::is_own_file;
+use holdfast_core::storage::wal::{self, Identity, watermark};
 use serde_json::{Value, from_value, json};
 use thiserror::Error;
 

@@ -14,7 +14,6 @@ const FILE_MIB_MAX: u64 = 16;
 
 /// Why a file cannot be read as text.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum TextFileError {
     #[error("open {path}: {}", error_text(error))]
     Open { path: String, error: io::Error },

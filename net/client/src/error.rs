@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use tonic::{Code, Status};
 
 /// Why a call has failed.
@@ -105,7 +105,6 @@ impl std::error::Error for CallError {}
 
 /// Why a client cannot be created.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConnectError {
     /// The configuration allows longer requests than responses.
     #[error(

@@ -8,7 +8,7 @@ use futures_util::future::select_ok;
 use futures_util::stream;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::etcdserverpb::lease_client::LeaseClient;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};

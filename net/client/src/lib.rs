@@ -25,7 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::select_ok;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use prost::Message;
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::AsciiMetadataValue;

@@ -26,13 +26,13 @@ use std::path::{Path, PathBuf};
 pub use check::Checked;
 pub use entry::{Rules, UnknownEntry};
 use holdfast_api::go::system::error_text;
-use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::{LogIndex, MemberId, Term};
-use holdfast_core::cluster_version::{ClusterVersion, Versions};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::raft::BOOTSTRAP_TERM;
-use holdfast_core::state::State;
-use holdfast_core::wal::{Entry, EntryKind, HardState, Identity};
+use holdfast_core::internal::backup::{Backup, Restore};
+use holdfast_core::internal::cluster_version::{ClusterVersion, Versions};
+use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::raft::BOOTSTRAP_TERM;
+use holdfast_core::internal::state::State;
+use holdfast_core::storage::wal::{Entry, EntryKind, HardState, Identity};
 pub use log::is_segment;
 use prost::Message;
 pub use remedy::remedy_for_version;
@@ -50,7 +50,6 @@ pub const DATABASE: &str = "snap/db";
 pub const EARLIEST: ClusterVersion = ClusterVersion { major: 3, minor: 5 };
 
 /// What an etcd member has stored.
-#[non_exhaustive]
 pub struct EtcdMember {
     pub identity: Identity,
     pub state: State,
@@ -61,7 +60,6 @@ pub struct EtcdMember {
 
 /// Why a directory of etcd cannot be used.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum Unusable {
     #[error("cannot read {}: {}", path.display(), error_text(error))]
     Read { path: PathBuf, error: io::Error },

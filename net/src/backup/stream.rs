@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_core::backup::{Backup, HistoryRequest};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::Status as Refusal;
+use holdfast_core::internal::backup::{Backup, HistoryRequest};
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::status;
 use holdfast_etcd_files::backup::write;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -82,13 +82,11 @@ impl Snapshots {
         credentials: Credentials,
     ) -> Result<SnapshotStream, Status> {
         let permit = self.shared.permits.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| refusal(status::Status::TooManyRequests))?;
+        let permit = permit.map_err(|_| refusal(Refusal::TooManyRequests))?;
         let mut attempts = 1;
         let created = loop {
             match self.create(core_handle, &credentials).await {
-                Err(SnapshotError::Refused(status::Status::Compacted)) if attempts < ATTEMPTS_MAX => {
-                    attempts += 1
-                }
+                Err(SnapshotError::Refused(Refusal::Compacted)) if attempts < ATTEMPTS_MAX => attempts += 1,
                 Err(SnapshotError::Refused(status)) => return Err(refusal(status)),
                 Err(SnapshotError::Disk(error)) => {
                     tracing::warn!(%error, "failed to write a snapshot");
@@ -172,12 +170,12 @@ async fn forward(mut chunks: mpsc::Receiver<Message>, client: mpsc::Sender<Messa
 
 /// Why a snapshot could not be created.
 enum SnapshotError {
-    Refused(status::Status),
+    Refused(Refusal),
     Disk(io::Error),
 }
 
-impl From<status::Status> for SnapshotError {
-    fn from(status: status::Status) -> SnapshotError {
+impl From<Refusal> for SnapshotError {
+    fn from(status: Refusal) -> SnapshotError {
         SnapshotError::Refused(status)
     }
 }

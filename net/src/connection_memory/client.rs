@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_core::clients::{self, ConnectionId};
+use holdfast_core::internal::clients::{self, ConnectionId};
 
 use super::Connection;
 use crate::core_handle::Origin;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use holdfast_core::clients::{AccountAnswer, ConnectionId, HoldingKind, Need};
+use holdfast_core::internal::clients::{AccountAnswer, ConnectionId, HoldingKind, Need};
 use holdfast_core::request::{Credentials, Request};
 use tokio::sync::{Notify, oneshot};
 use tonic::Status;

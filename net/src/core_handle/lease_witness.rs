@@ -18,7 +18,6 @@ pub type RenewalStream = mpsc::UnboundedSender<LeaseId>;
 
 /// A grant or a renewal.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct LeaseUse {
     pub lease: LeaseId,
     pub ttl_s: i64,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_core::status::Status;
+use holdfast_core::Status;
 
 use super::CoreHandle;
 

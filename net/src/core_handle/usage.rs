@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{ClientTurns, DisconnectRequest, DisconnectResponse, UsageResponse};
 use holdfast_core::Node;
-use holdfast_core::clients::BlockError;
+use holdfast_core::internal::clients::BlockError;
 use tokio::sync::oneshot;
 
 use super::{CoreHandle, Inbound};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::base::ClusterId;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_etcd_files::backup::read_member;
 use holdfast_etcd_files::directory::{EARLIEST, supported_version};
 use http::request::Builder;
@@ -42,7 +42,6 @@ pub struct EtcdConnection {
 
 /// A hash of the keys at a revision. Two can be compared if their revisions and their compact revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hash {
     pub hash: u32,
     pub compact_revision: i64,
@@ -63,7 +62,6 @@ impl Hash {
 
 /// Why a request to or from etcd has failed.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum RequestError {
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use holdfast_api::convert;
-use holdfast_core::auth::AuthBackup;
-use holdfast_core::backup::Backup;
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
+use holdfast_core::internal::auth::AuthBackup;
+use holdfast_core::internal::backup::Backup;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 use holdfast_etcd_files::directory::messages::RaftMessage;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, watch};
@@ -51,7 +51,6 @@ pub struct ReadIndexQuestion {
 
 /// The leader of etcd and its commit index, as a majority has confirmed them.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct EtcdLeader {
     pub leader: MemberId,
     pub commit_index: LogIndex,
@@ -59,7 +58,6 @@ pub struct EtcdLeader {
 
 /// The users, passwords, roles and permissions after an entry.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Users {
     pub index: LogIndex,
     /// It covers the auth revision, so it is equal after two entries only if nothing has changed in between.

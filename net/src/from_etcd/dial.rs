@@ -8,7 +8,7 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use holdfast_core::base::MemberId;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use http::Request;
 use prost::Message;
 use tokio::time::timeout;

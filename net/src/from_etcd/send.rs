@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::base::MemberId;
-use holdfast_core::etcd_peer::may_reach_etcd;
+use holdfast_core::internal::etcd_peer::may_reach_etcd;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse};
 use holdfast_etcd_files::directory::messages::RaftMessage;
 use raft::eraftpb::MessageType;

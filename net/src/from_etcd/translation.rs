@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, MemberId};
-use holdfast_core::command::Command;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::raft::to_raft_entry;
 use holdfast_core::peer::{PeerMessage, PeerResponse, Proposal};
-use holdfast_core::raft::to_raft_entry;
 use holdfast_etcd_files::directory::messages::{Entry, RaftMessage};
 use holdfast_etcd_files::directory::{Rules, Unusable, entry, proposal};
 use raft::eraftpb::{Message, MessageType};
@@ -135,7 +135,7 @@ impl Translation {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::command::{Action, CommandHeader, RequestId};
+    use holdfast_core::internal::command::{Action, CommandHeader, RequestId};
 
     use super::*;
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, poll_immediate};
 use futures_util::{FutureExt, Stream, TryFutureExt, TryStreamExt};
 use holdfast_api::encoded::EncodedCodec;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use http::{HeaderMap, HeaderValue};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};

@@ -5,7 +5,7 @@ use std::future::ready;
 use std::task::{Context, Poll};
 
 use holdfast_api::proto::holdfast::v1::Vacancy;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use hyper::body::Incoming;
 use tonic::Status;
 use tonic::body::Body;

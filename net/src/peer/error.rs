@@ -2,7 +2,7 @@
 
 use std::io;
 
-use holdfast_core::codec::DecodeError;
+use holdfast_core::internal::codec::DecodeError;
 use holdfast_core::introduction::Objection;
 use thiserror::Error;
 use tonic::Status;

@@ -11,7 +11,7 @@ use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, MemberId};
-use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::internal::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::introduction::Introduction;
 
 use super::ConnectionKind;

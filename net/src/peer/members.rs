@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use holdfast_api::proto::holdfast::peer_client::PeerClient;
 use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse};
 use holdfast_core::base::{ClusterId, MemberId};
-use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::internal::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::{decode_member, encode_member};
 use holdfast_core::request::Member;

@@ -22,7 +22,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a host reports on its peer port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Presence {
     /// It runs a member of this cluster.
     Member(MemberList),
@@ -70,7 +69,6 @@ fn lost_member(status: &Status) -> Option<MemberId> {
 
 /// The service on the peer port of a host that runs no member. It refuses every request.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct WaitingHost {
     pub(crate) refusal: Status,
 }

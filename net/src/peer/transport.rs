@@ -52,7 +52,7 @@ mod real {
 
     use holdfast_api::dial;
     use holdfast_api::tls::{Socket, Stream, TlsDialer};
-    use holdfast_core::url::{Scheme, Url};
+    use holdfast_core::internal::url::{Scheme, Url};
     use http::Uri;
     use hyper_util::rt::TokioIo;
     use tokio::net::UnixStream;

@@ -1,6 +1,6 @@
 //! The simulated transport has no flow control, so it takes every response at once, and no client loses one.
 
-use holdfast_core::clients::MemoryHolder;
+use holdfast_core::internal::clients::MemoryHolder;
 use tonic::Extensions;
 
 use crate::connection_memory::Connection;

@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_core::Status as Refusal;
 use holdfast_core::request::{self as core, AuthRequest, AuthResponse, Secret};
-use holdfast_core::status::Status as Refusal;
 use tonic::{Request, Response, Status};
 
 use super::{call_core, mismatched, refusal};

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::Stream;
-use holdfast_core::status;
+use holdfast_core::Status as Refusal;
 use http::HeaderMap;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -35,7 +35,7 @@ impl CallOptions {
     /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/interceptor.go (order of the checks).
     pub async fn check(core_handle: &CoreHandle, metadata: &MetadataMap) -> Result<CallOptions, Status> {
         if core_handle.is_learner() {
-            Err(refusal(status::Status::NotSupportedForLearner))
+            Err(refusal(Refusal::NotSupportedForLearner))
         } else {
             CallOptions::check_on_learner(core_handle, metadata).await
         }
@@ -51,7 +51,7 @@ impl CallOptions {
             // The client should learn the reason before its deadline. The box keeps the future of each call small.
             let patience = options.deadline.map_or(Duration::MAX, |deadline| deadline / 2);
             if !Box::pin(core_handle.wait_for_next_leader(patience)).await {
-                return Err(refusal(status::Status::NoLeader));
+                return Err(refusal(Refusal::NoLeader));
             }
         }
         Ok(options)
@@ -65,7 +65,7 @@ impl CallOptions {
         if let Some(version) = headers::find(metadata.as_ref(), "client-api-version")
             && std::str::from_utf8(version.as_bytes()).is_err()
         {
-            return Err(refusal(status::Status::InvalidClientApiVersion));
+            return Err(refusal(Refusal::InvalidClientApiVersion));
         }
         let needs_leader =
             headers::find(metadata.as_ref(), "hasleader").is_some_and(|flag| flag.as_bytes() == b"true");
@@ -81,8 +81,8 @@ impl CallOptions {
         tokio::select! {
             biased;
             response = call => response,
-            () = self.deadline_reached() => Err(refusal(status::Status::ContextDeadlineExceeded)),
-            () = core_handle.wait_for(|state| state.closing) => Err(refusal(status::Status::Stopped)),
+            () = self.deadline_reached() => Err(refusal(Refusal::ContextDeadlineExceeded)),
+            () = core_handle.wait_for(|state| state.closing) => Err(refusal(Refusal::Stopped)),
         }
     }
 
@@ -97,7 +97,7 @@ impl CallOptions {
         tokio::select! {
             biased;
             turn = turn => turn,
-            () = leaderless, if self.needs_leader => Err(refusal(status::Status::NoLeader)),
+            () = leaderless, if self.needs_leader => Err(refusal(Refusal::NoLeader)),
         }
     }
 
@@ -117,7 +117,7 @@ impl CallOptions {
         let end: End = Box::pin(async move {
             tokio::select! {
                 biased;
-                () = core_handle.wait_for(|state| state.closing) => refusal(status::Status::Stopped),
+                () = core_handle.wait_for(|state| state.closing) => refusal(Refusal::Stopped),
                 status = self.end_status(&core_handle) => status,
             }
         });
@@ -136,9 +136,9 @@ impl CallOptions {
     async fn end_status(self, core_handle: &CoreHandle) -> Status {
         tokio::select! {
             biased;
-            () = self.deadline_reached() => refusal(status::Status::ContextDeadlineExceeded),
+            () = self.deadline_reached() => refusal(Refusal::ContextDeadlineExceeded),
             () = wait_without_leader(core_handle, LEADERLESS_ELECTIONS_MAX), if self.needs_leader => {
-                refusal(status::Status::NoLeader)
+                refusal(Refusal::NoLeader)
             }
         }
     }

@@ -2,11 +2,11 @@
 
 use holdfast_api::proto::holdfast::v1::{self as pb, stamp::Lack};
 use holdfast_core::base::{KeyRange, Revision};
-use holdfast_core::changes::{
+use holdfast_core::internal::changes::{
     ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, NoTrail, Position, ShownStamp, TrailEntry, TrailId,
     TrailPage,
 };
-use holdfast_core::stamp::{Author, Cause};
+use holdfast_core::internal::stamp::{Author, Cause};
 use tonic::{Request, Response, Status};
 
 use super::ask_about_changes;

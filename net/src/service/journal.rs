@@ -4,7 +4,7 @@ mod revision_at;
 
 use holdfast_api::proto::holdfast::v1 as pb;
 use holdfast_core::base::Revision;
-use holdfast_core::changes::{ASKED_MAX, ChangesAnswer, ChangesQuery};
+use holdfast_core::internal::changes::{ASKED_MAX, ChangesAnswer, ChangesQuery};
 use tonic::{Request, Response, Status};
 
 use self::revision_at::TimeQuestion;

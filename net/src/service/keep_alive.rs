@@ -9,10 +9,10 @@ use std::task::{Context, Poll, ready};
 use futures_util::{FutureExt, Stream, StreamExt};
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_core::Status as Refusal;
 use holdfast_core::base::{LeaseId, WaiterId};
-use holdfast_core::lease::STREAM_RENEWALS_MAX;
+use holdfast_core::internal::lease::STREAM_RENEWALS_MAX;
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::status::Status as Refusal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::Status;
 

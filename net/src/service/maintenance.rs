@@ -158,7 +158,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
             Ok(DowngradeAction::Validate) => core::DowngradeAction::Validate,
             Ok(DowngradeAction::Enable) => core::DowngradeAction::Enable,
             Ok(DowngradeAction::Cancel) => core::DowngradeAction::Cancel,
-            Err(_) => return Err(refusal(holdfast_core::status::Status::UnknownMethod)),
+            Err(_) => return Err(refusal(holdfast_core::Status::UnknownMethod)),
         };
         match call_core(
             &self.core_handle,

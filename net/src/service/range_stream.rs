@@ -11,10 +11,10 @@ use std::pin::Pin;
 use futures_util::{Stream, stream};
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_core::Status as Refusal;
 use holdfast_core::request::{
     Credentials, RangeRequest, RangeResponse, Request, Response, SortOrder, SortTarget,
 };
-use holdfast_core::status;
 use prost::Message;
 use tonic::Status;
 
@@ -46,19 +46,19 @@ pub fn open(
     })))
 }
 
-fn check_request(request: &RangeRequest) -> Result<(), status::Status> {
+fn check_request(request: &RangeRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
-        return Err(status::Status::EmptyKey);
+        return Err(Refusal::EmptyKey);
     }
     let is_ordered = match (request.sort_order, request.sort_target) {
         (SortOrder::Unknown(_), _) | (_, SortTarget::Unknown(_)) => {
-            return Err(status::Status::InvalidSortOption);
+            return Err(Refusal::InvalidSortOption);
         }
         (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => true,
         _ => false,
     };
     if !is_ordered {
-        return Err(status::Status::RangeStreamSort);
+        return Err(Refusal::RangeStreamSort);
     }
     let filters = [
         request.min_mod_revision,
@@ -67,7 +67,7 @@ fn check_request(request: &RangeRequest) -> Result<(), status::Status> {
         request.max_create_revision,
     ];
     if filters != [0; 4] {
-        return Err(status::Status::RangeStreamFilter);
+        return Err(Refusal::RangeStreamFilter);
     }
     Ok(())
 }
@@ -194,13 +194,13 @@ mod tests {
     #[test]
     fn requests_are_checked_in_the_order_of_etcd() {
         let request = RangeRequest { sort_order: SortOrder::Unknown(7), ..RangeRequest::default() };
-        assert_eq!(check_request(&request), Err(status::Status::EmptyKey));
+        assert_eq!(check_request(&request), Err(Refusal::EmptyKey));
         let request = RangeRequest { key: "k".into(), min_mod_revision: 1, ..request };
-        assert_eq!(check_request(&request), Err(status::Status::InvalidSortOption));
+        assert_eq!(check_request(&request), Err(Refusal::InvalidSortOption));
         let request = RangeRequest { sort_order: SortOrder::Descend, ..request };
-        assert_eq!(check_request(&request), Err(status::Status::RangeStreamSort));
+        assert_eq!(check_request(&request), Err(Refusal::RangeStreamSort));
         let request = RangeRequest { sort_order: SortOrder::None, sort_target: SortTarget::Value, ..request };
-        assert_eq!(check_request(&request), Err(status::Status::RangeStreamFilter));
+        assert_eq!(check_request(&request), Err(Refusal::RangeStreamFilter));
         let request = RangeRequest { min_mod_revision: 0, ..request };
         assert_eq!(check_request(&request), Ok(()));
     }

@@ -1,19 +1,20 @@
 //! Converts errors of the node to gRPC statuses, and errors of tonic to those of grpc-go.
 
 use holdfast_api::convert::TooDeep;
-use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
+use holdfast_core::Status as Refusal;
+use holdfast_core::internal::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
+use holdfast_core::internal::txn;
 use holdfast_core::request::Request;
-use holdfast_core::{status, txn};
 use tonic::{Code, Status};
 
 /// Converts an error of the node to a gRPC status with etcd's code and text.
-pub fn refusal(status: status::Status) -> Status {
+pub fn refusal(status: Refusal) -> Status {
     Status::new(Code::from_i32(status.code() as i32), status.text())
 }
 
 /// Returns the conversion for the errors of a request. Where etcd has no error for a cause, the node uses one
 /// that these requests have for no other cause.
-pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
+pub fn for_request(request: &Request) -> fn(Refusal) -> Status {
     match request {
         Request::Range(_) | Request::LeaseLeases | Request::LeaseTimeToLive { .. } => read_refusal,
         Request::Txn(request) if txn::is_read_only(request) => read_refusal,
@@ -28,7 +29,7 @@ pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
     }
 }
 
-pub fn read_refusal(status: status::Status) -> Status {
+pub fn read_refusal(status: Refusal) -> Status {
     match status {
         READ_WITHOUT_MEMORY => Status::resource_exhausted(
             "holdfast: the member has no memory for this response (--client-memory-bytes, --memory-limit-bytes); \
@@ -38,7 +39,7 @@ pub fn read_refusal(status: status::Status) -> Status {
     }
 }
 
-fn write_refusal(status: status::Status) -> Status {
+fn write_refusal(status: Refusal) -> Status {
     match status {
         WRITE_WITHOUT_MEMORY => Status::resource_exhausted(
             "holdfast: the request was applied, but the member has no memory for its response (--client-memory-bytes)",
@@ -47,9 +48,9 @@ fn write_refusal(status: status::Status) -> Status {
     }
 }
 
-fn deletion_refusal(status: status::Status) -> Status {
+fn deletion_refusal(status: Refusal) -> Status {
     match status {
-        status::Status::NoSpace => Status::resource_exhausted(
+        Refusal::NoSpace => Status::resource_exhausted(
             "holdfast: the member has no memory for so many tombstones (--memory-limit-bytes); delete the keys in \
              parts, and compact after each",
         ),
@@ -57,18 +58,18 @@ fn deletion_refusal(status: status::Status) -> Status {
     }
 }
 
-fn metadata_refusal(status: status::Status) -> Status {
+fn metadata_refusal(status: Refusal) -> Status {
     match status {
-        status::Status::NoSpace => Status::resource_exhausted(
+        Refusal::NoSpace => Status::resource_exhausted(
             "holdfast: the member has no memory for more users, roles or alarms (--memory-limit-bytes); delete some",
         ),
         other => refusal(other),
     }
 }
 
-fn membership_refusal(status: status::Status) -> Status {
+fn membership_refusal(status: Refusal) -> Status {
     match status {
-        status::Status::NotCapable => Status::failed_precondition(
+        Refusal::NotCapable => Status::failed_precondition(
             "holdfast: the cluster is moving from etcd; send changes of the membership to a member that runs etcd",
         ),
         other => refusal(other),
@@ -77,7 +78,7 @@ fn membership_refusal(status: status::Status) -> Status {
 
 /// All errors of the node as gRPC statuses.
 pub fn all_refusals() -> impl Iterator<Item = Status> {
-    status::Status::ALL.iter().copied().map(refusal)
+    Refusal::ALL.iter().copied().map(refusal)
 }
 
 /// Replaces an error of tonic's decoder with the one of grpc-go. Every other status is returned unchanged.
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn every_refusal_keeps_code_and_text() {
-        for &refused in status::Status::ALL {
+        for &refused in Refusal::ALL {
             let status = refusal(refused);
             assert_eq!(status.code() as i32, refused.code() as i32);
             assert_eq!(status.message(), refused.text());
@@ -122,8 +123,8 @@ mod tests {
 
     #[test]
     fn other_out_of_range_errors_are_unchanged() {
-        let status = with_grpc_go_text(refusal(status::Status::Compacted));
+        let status = with_grpc_go_text(refusal(Refusal::Compacted));
         assert_eq!(status.code(), Code::OutOfRange);
-        assert_eq!(status.message(), status::Status::Compacted.text());
+        assert_eq!(status.message(), Refusal::Compacted.text());
     }
 }

@@ -9,6 +9,7 @@
 //! Source: etcd 3.7.4 `client/v3/concurrency/{session,key}.go`, `server/etcdserver/api/{v3lock,v3election}`.
 
 use bytes::Bytes;
+use holdfast_core::Status as Refusal;
 use holdfast_core::base::{KeyValue, LeaseId, WatchId};
 use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{
@@ -16,7 +17,6 @@ use holdfast_core::request::{
     RangeRequest, RangeResponse, Request, RequestOp, Response, SortOrder, SortTarget, TxnRequest,
     TxnResponse,
 };
-use holdfast_core::status;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
@@ -152,13 +152,13 @@ impl SingleWatch {
     pub async fn next(&mut self) -> Result<WatchResponse, Status> {
         loop {
             let Some(response) = self.handle.recv().await else {
-                return Err(with_unknown_code(status::Status::Stopped));
+                return Err(with_unknown_code(Refusal::Stopped));
             };
             self.handle.send(StreamOp::Credit { bytes: response.credit_bytes() });
             if response.canceled {
                 return Err(match response.compact_revision {
                     0 => Status::failed_precondition(response.cancel_reason),
-                    _ => with_unknown_code(status::Status::Compacted),
+                    _ => with_unknown_code(Refusal::Compacted),
                 });
             }
             if !response.events.is_empty() {
@@ -233,9 +233,9 @@ pub fn first_kv(txn: &TxnResponse, op: usize) -> Option<&KeyValue> {
 }
 
 /// Converts an error like etcd's embedded client: the text is kept, the code becomes `Unknown`.
-fn with_unknown_code(refused: status::Status) -> Status {
+fn with_unknown_code(refused: Refusal) -> Status {
     match refused {
-        status::Status::ContextCanceled | status::Status::ContextDeadlineExceeded => refusal(refused),
+        Refusal::ContextCanceled | Refusal::ContextDeadlineExceeded => refusal(refused),
         _ => Status::unknown(refused.text()),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1 as pb;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 

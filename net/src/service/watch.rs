@@ -12,8 +12,8 @@ use futures_util::stream::Empty;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::wire;
+use holdfast_core::Status as Refusal;
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::status;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::call_options::{CallOptions, LimitedStream};
@@ -155,7 +155,7 @@ impl Stream for WatchStream {
         let Poll::Ready(response) = response else { return Poll::Pending };
         self.responses_in_a_row += 1;
         let Some(response) = response else {
-            return Poll::Ready(Some(Err(refusal(status::Status::Stopped))));
+            return Poll::Ready(Some(Err(refusal(Refusal::Stopped))));
         };
         self.sent_bytes += response.credit_bytes();
         self.creating_count = self.creating_count.saturating_sub(response.created.into());
@@ -177,7 +177,7 @@ impl Stream for WatchStream {
 /// canceled`.
 fn request_error(status: Status) -> Status {
     match status.code() {
-        Code::Cancelled => refusal(status::Status::WatchCanceled),
+        Code::Cancelled => refusal(Refusal::WatchCanceled),
         _ => with_grpc_go_text(status),
     }
 }

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use holdfast_core::boundary::WatchCreate;
+use holdfast_core::internal::txn::is_read_only;
 use holdfast_core::request::{Request, RequestOp, TxnRequest};
-use holdfast_core::txn::is_read_only;
 
 use super::{CURRENT_PARENT, Parent, Span};
 

@@ -1,6 +1,6 @@
 //! Tests of unary calls: headers, refusals, limits, and unsupported methods.
 
-use holdfast_core::status;
+use holdfast_core::Status as Refusal;
 use holdfast_net::connection_memory::ConnectionMemory;
 use holdfast_net::listen::{ConnectionLimit, SocketOptions};
 use holdfast_net::proto::{etcdserverpb as pb, healthpb};
@@ -11,7 +11,7 @@ use tonic::{Code, Request, Status};
 use crate::fake_node::{NodeEvent, TERM};
 use crate::{Port, get, get_from, put};
 
-fn assert_refused(status: &Status, expected: status::Status) {
+fn assert_refused(status: &Status, expected: Refusal) {
     assert_eq!(status.code() as i32, expected.code() as i32);
     assert_eq!(status.message(), expected.text());
 }
@@ -34,7 +34,7 @@ async fn put_and_range_have_full_headers() {
 async fn refusal_keeps_code_and_text() {
     let port = Port::open().await;
     let status = port.kv().await.range(get("compacted")).await.expect_err("the request is refused");
-    assert_refused(&status, status::Status::Compacted);
+    assert_refused(&status, Refusal::Compacted);
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn expired_deadline_has_the_error_of_go_and_abandons_the_call() {
     // Over the network, tonic's client would time out at the same moment, with an error of its own.
     let status =
         KvService::new(port.core_handle.clone()).range(request).await.expect_err("the deadline has expired");
-    assert_refused(&status, status::Status::ContextDeadlineExceeded);
+    assert_refused(&status, Refusal::ContextDeadlineExceeded);
     let Some(NodeEvent::Pending(waiter)) = port.events.recv().await else { panic!("expected the call") };
     assert_eq!(port.events.recv().await, Some(NodeEvent::Abandon(waiter)));
 }
@@ -81,13 +81,13 @@ async fn missing_leader_fails_only_calls_that_require_one() {
     let mut request = Request::new(get("a"));
     request.metadata_mut().insert("hasleader", "true".parse().expect("the value is ASCII"));
     let status = kv.range(request).await.expect_err("the request is refused");
-    assert_refused(&status, status::Status::NoLeader);
+    assert_refused(&status, Refusal::NoLeader);
 }
 
 #[tokio::test]
 async fn lost_leader_ends_the_wait_for_a_turn_if_the_call_requires_one() {
     let memory = ConnectionMemory::default();
-    memory.set_share(holdfast_core::memory::ClientShare::UNLIMITED);
+    memory.set_share(holdfast_core::internal::memory::ClientShare::UNLIMITED);
     let connection_limit = ConnectionLimit::default().with_memory(&memory);
     let mut port = Port::open_with(SocketOptions { connection_limit, ..SocketOptions::default() }).await;
     let [mut first, mut second] = [port.kv().await, port.kv().await];
@@ -104,7 +104,7 @@ async fn lost_leader_ends_the_wait_for_a_turn_if_the_call_requires_one() {
 
     port.core_handle.set_leader_known(false);
     let status = waiting.await.expect("it does not panic").expect_err("it gets no turn");
-    assert_refused(&status, status::Status::NoLeader);
+    assert_refused(&status, Refusal::NoLeader);
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn client_version_must_be_utf8() {
         tonic::metadata::MetadataValue::try_from(&b"3.\xff"[..]).expect("metadata may contain any byte");
     request.metadata_mut().insert("client-api-version", version);
     let status = port.kv().await.range(request).await.expect_err("the request is refused");
-    assert_refused(&status, status::Status::InvalidClientApiVersion);
+    assert_refused(&status, Refusal::InvalidClientApiVersion);
 }
 
 /// A put inside `depth` nested transactions.
@@ -148,7 +148,7 @@ async fn stopped_node_fails_calls_with_server_stopped() {
     port.node.abort();
     port.node.await.expect_err("the task was aborted");
     let status = kv.range(get_from("a")).await.expect_err("the node has stopped");
-    assert_refused(&status, status::Status::Stopped);
+    assert_refused(&status, Refusal::Stopped);
 }
 
 #[tokio::test]
@@ -246,9 +246,9 @@ async fn downgrade_checks_its_version_and_action() {
     assert_eq!(response.version, "3.6");
     assert_eq!(response.header.map(|header| header.raft_term), Some(TERM));
     let status = maintenance.downgrade(request(0, "x")).await.expect_err("the version is invalid");
-    assert_refused(&status, status::Status::WrongDowngradeVersionFormat);
+    assert_refused(&status, Refusal::WrongDowngradeVersionFormat);
     let status = maintenance.downgrade(request(7, "3.6")).await.expect_err("the action is unknown");
-    assert_refused(&status, status::Status::UnknownMethod);
+    assert_refused(&status, Refusal::UnknownMethod);
 }
 
 #[tokio::test]

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::{ClusterId, KeyRange, KeyValue, LeaseId, MemberId, StreamId, WaiterId, WatchId};
 use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchResponse};
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_core::request::{
     Alarm, AuthRequest, AuthResponse, Credentials, Header, Member, Permission, PermissionKind, PutRequest,
     PutResponse, RangeRequest, RangeResponse, Request, Response, Secret, StatusResponse, TxnResponse,
 };
-use holdfast_core::status::Status;
 use holdfast_net::core_handle::Call;
 use holdfast_net::core_handle::{Inbound, Inbox, Reply, ServerInfo};
 use holdfast_net::proto::holdfast::v1::ClientsResponse;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use holdfast_core::base::{ClusterId, LogIndex, MemberId};
-use holdfast_core::codec::Encoder;
+use holdfast_core::internal::codec::Encoder;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::{PeerMessage, Proposal, SnapshotChunk};
 use holdfast_net::listen::{Listener, PlainHttp, PortSecurity, serve_peers, whole_body};

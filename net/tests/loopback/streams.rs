@@ -1,8 +1,8 @@
 //! Tests of streams: watches, ranges in chunks, keep-alives.
 
 use futures_util::stream;
+use holdfast_core::Status as Refusal;
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::status;
 use holdfast_net::proto::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
@@ -52,7 +52,7 @@ async fn end<T: std::fmt::Debug>(responses: &mut Streaming<T>) -> Status {
     responses.message().await.expect_err("the stream ends with an error")
 }
 
-fn assert_ended(status: &Status, expected: status::Status) {
+fn assert_ended(status: &Status, expected: Refusal) {
     assert_eq!(status.code() as i32, expected.code() as i32);
     assert_eq!(status.message(), expected.text());
 }
@@ -159,9 +159,9 @@ async fn lost_leader_ends_streams_that_require_one() {
     };
     let (_requests, mut with_leader) = open_with(&port, require_leader).await;
     port.core_handle.set_leader_known(false);
-    assert_ended(&end(&mut with_leader).await, status::Status::NoLeader);
+    assert_ended(&end(&mut with_leader).await, Refusal::NoLeader);
     port.core_handle.close();
-    assert_ended(&end(&mut without_leader).await, status::Status::Stopped);
+    assert_ended(&end(&mut without_leader).await, Refusal::Stopped);
 }
 
 #[tokio::test]
@@ -226,9 +226,9 @@ async fn range_stream_refuses_sort_orders() {
     let mut kv = port.kv().await;
     let request = pb::RangeRequest { sort_order: 2, ..get_from("a") };
     let status = kv.range_stream(request).await.expect_err("the request is refused");
-    assert_ended(&status, status::Status::RangeStreamSort);
+    assert_ended(&status, Refusal::RangeStreamSort);
     let mut refused = kv.range_stream(get("compacted")).await.expect("the stream is opened").into_inner();
-    assert_ended(&end(&mut refused).await, status::Status::Compacted);
+    assert_ended(&end(&mut refused).await, Refusal::Compacted);
 }
 
 async fn chunks(port: &Port, request: pb::RangeRequest) -> Vec<pb::RangeResponse> {

@@ -3,7 +3,7 @@
 //! etcdctl prints `context deadline exceeded` for all of these. The text remains at the start, since scripts search for
 //! it.
 
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;

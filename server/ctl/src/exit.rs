@@ -66,7 +66,7 @@ pub fn bad_connection(error: ConnectError) -> Exit {
 #[cfg(test)]
 mod tests {
     use holdfast_client::{Client, Config};
-    use holdfast_core::status::Status as Refusal;
+    use holdfast_core::Status as Refusal;
     use tonic::Status;
 
     use super::*;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_core::Status;
 use holdfast_core::base::{Alarm, LeaseId};
 use holdfast_core::request::{CompactRequest, DeleteRangeRequest, Request, Response};
-use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
 use tokio::time::{sleep, timeout};
 

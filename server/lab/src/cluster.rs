@@ -8,7 +8,7 @@ use std::sync::{self, Arc};
 use std::time::Duration;
 
 use futures_util::future::{Either, join_all, select};
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::AutoCompaction;
 use holdfast_member::config::ServerConfig;
 use holdfast_member::config::suggest::{did_you_mean, nearest};
 use holdfast_member::metrics::Metrics;

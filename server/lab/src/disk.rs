@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::recover::Listed;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::recover::Listed;
 use holdfast_member::disk::{Disk, RealDisk};
 
 use super::clock::Pause;

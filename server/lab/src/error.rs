@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_api::go::duration::GoDuration;
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
-use holdfast_core::status::Status;
 use holdfast_member::config::suggest::{did_you_mean, nearest};
 use holdfast_member::disk::data_dir::DirectoryRefusal;
 use holdfast_member::http::ports::PortRefusal;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_api::go::duration;
-use holdfast_core::auth::ROOT;
+use holdfast_core::AutoCompaction;
 use holdfast_core::base::LeaseId;
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::internal::auth::ROOT;
 use holdfast_core::request::{Credentials, DeleteRangeRequest, Request, Response};
 use holdfast_net::core_handle::CoreHandle;
 use tokio::time::{Instant, sleep, timeout};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Limits;
-use holdfast_core::wal::LayoutConfig;
+use holdfast_core::storage::wal::LayoutConfig;
 use holdfast_member::config::{ServerConfig, Url};
 use holdfast_member::disk::RealDisk;
 use holdfast_member::disk::data_dir::DataDir;

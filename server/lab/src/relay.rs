@@ -16,7 +16,6 @@ const CHUNKS_MAX: usize = 256;
 
 /// What a link does with the data of one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Flow {
     Open,
     /// The data, and the end of the connection, arrive when the link is open again, as with an unplugged cable.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
-use holdfast_core::auth::ROOT;
 use holdfast_core::base::{Key, KeyValue, LeaseId};
+use holdfast_core::internal::auth::ROOT;
 use holdfast_core::request::{
     AuthRequest, AuthResponse, DeleteRangeRequest, LeaseGrantRequest, Permission, PutRequest, RangeRequest,
     Request, RequestOp, Response, TxnRequest,

@@ -52,7 +52,7 @@ pub use command_line::CLIENT_COMMANDS;
 pub use discovery::{Discovery, DiscoveryService};
 pub use help::ETCD_VERSION;
 use holdfast_api::text_file::{self, TextFileError};
-pub use holdfast_core::url::{self, Url};
+pub use holdfast_core::internal::url::{self, Url};
 pub use listen::ListenUrls;
 pub use logs::{LogFormat, LogLevel, LogOutput, LogSettings, Rotation};
 pub use machine::Machine;

@@ -33,8 +33,8 @@ use std::future::Future;
 use std::io;
 
 use bytes::Bytes;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::recover::Listed;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::recover::Listed;
 #[cfg(not(madsim))]
 pub use real::RealDisk;
 

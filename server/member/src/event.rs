@@ -19,7 +19,6 @@ pub enum WorkerEvent {
 
 /// Why a member cannot write its data any more.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum DiskFailure {
     #[error("cannot write the log: {operation}: {error}")]
     Write { operation: String, error: io::Error },

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_api::server_info::NOT_SERVING;
+use holdfast_core::Status;
 use holdfast_core::request::{Concern, RangeRequest, Request, Response, StatusResponse};
-use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
 
 use crate::config::ETCD_VERSION;

@@ -68,7 +68,6 @@ enum Sink {
 
 /// Why the log cannot be written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LogError {
     #[error("can't find journal ({})", error_text(.0))]
     Journal(io::Error),

@@ -15,11 +15,10 @@ pub mod unreachable_reporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_core::Input;
 use holdfast_core::base::MemberId;
-use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
+use holdfast_core::{Input, Node};
 use holdfast_net::peer::{ConnectionKind, Dial, Outboxes, PostResult, Roster, Shared, dial};
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -1,6 +1,6 @@
 //! Courses in which a loss may go unnoticed, or a majority has wrong data. Even then, no member may spread the harm.
 
-use holdfast_core::ledger;
+use holdfast_core::storage::ledger;
 
 use super::clients::Clients;
 use super::mishap::directory_of_other_cluster;

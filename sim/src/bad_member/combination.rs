@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use holdfast_core::ledger;
+use holdfast_core::storage::ledger;
 use holdfast_core::verdict::Verdict;
 
 use super::advice::{self, Help};

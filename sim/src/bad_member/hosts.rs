@@ -1,10 +1,11 @@
 //! What hosts do without an operator. With `--members-file`, a host sets its data aside if its verdict says so, leaders
 //! admit the hosts that have none, and a supervisor starts again what has ended.
 
-use holdfast_core::members::Member;
-use holdfast_core::node::{HostReport, Remains};
+use holdfast_core::Request;
+use holdfast_core::internal::members::Member;
+use holdfast_core::internal::{HostReport, Remains};
+use holdfast_core::storage::ledger;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::{Request, ledger};
 
 use super::machine::{Exit, Machine};
 use super::require;

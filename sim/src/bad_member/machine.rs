@@ -1,11 +1,11 @@
 //! A machine with its data directory, and its process.
 
 use holdfast_core::base::MemberId;
-use holdfast_core::driver::{Append, Driver, Setup};
-use holdfast_core::recover::Found;
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::driver::{Append, Driver, Setup};
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::storage::recover::Found;
+use holdfast_core::storage::wal::Identity;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::wal::Identity;
 use holdfast_core::{Bootstrap, Config, Effect, Instant};
 
 use super::volume::Lineage;

@@ -1,11 +1,11 @@
 //! What happens to the directory of a member that is down.
 
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::disk::{BLOCK_LEN, round_up};
-use holdfast_core::driver::{Append, ReliableDisk, Setup};
-use holdfast_core::snapshot::StateEncoder;
-use holdfast_core::state::State;
-use holdfast_core::wal::{Layout, LogResume};
+use holdfast_core::internal::driver::{Append, ReliableDisk, Setup};
+use holdfast_core::internal::snapshot::StateEncoder;
+use holdfast_core::internal::state::State;
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::disk::{BLOCK_LEN, round_up};
+use holdfast_core::storage::wal::{Layout, LogResume};
 use holdfast_scenarios::Damage;
 
 use super::machine::Machine;

@@ -1,7 +1,7 @@
 //! An operator adds and replaces members.
 
 use holdfast_core::Request;
-use holdfast_core::members::Members;
+use holdfast_core::internal::members::Members;
 
 use super::world::{RECOVERY_STEPS, SECOND, World};
 use super::{fail, require};

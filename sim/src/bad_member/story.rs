@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::Input;
-use holdfast_core::ledger::{self, Ledger};
+use holdfast_core::storage::ledger::{self, Ledger};
 
 use super::machine::Machine;
 use super::mishap::{Copies, EarlyCopy, Mishap, damage_file};

@@ -1,7 +1,7 @@
 //! The volumes with which the machines of a cluster return.
 
 use holdfast_core::Instant;
-use holdfast_core::state::State;
+use holdfast_core::internal::state::State;
 
 use super::combination::Combination;
 use super::machine::Machine;

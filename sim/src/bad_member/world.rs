@@ -33,7 +33,6 @@ type Link = (usize, usize);
 
 /// The wall clocks of the machines.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Clocks {
     Right,
     /// The members record no times and authors, as in a program that passes no clock to the core.

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{LeaseGrantRequest, Request, RequestOp, Response, ResponseOp};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::Conflict;

@@ -1,8 +1,8 @@
 //! What the clients of a database saw: the input of the black-box checker, from the simulator or any other recorder.
 
+use holdfast_core::Status;
 use holdfast_core::boundary::{StreamOp, WatchResponse};
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 
 use crate::checks::history::hashes::Formulas;
 use crate::history::{self, History, Moment};

@@ -1,8 +1,8 @@
 //! What one response implies about the state of the database.
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, Request, Response};
-use holdfast_core::status::Status;
 
 use super::history::Call;
 use crate::oracle::expect::Expected;

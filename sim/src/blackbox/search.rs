@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{LeaseGrantRequest, Request};
-use holdfast_core::status::Status;
 
 use super::brief::{Formatting, brief};
 use super::constraints::{Class, Constraints, Op, names_lease};

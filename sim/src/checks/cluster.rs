@@ -33,12 +33,10 @@ mod work;
 
 use std::collections::BTreeMap;
 
-use holdfast_core::Effect;
-use holdfast_core::base::Instant;
-use holdfast_core::base::{LogIndex, MemberId, WaiterId};
+use holdfast_core::base::{Instant, LogIndex, MemberId, WaiterId};
 use holdfast_core::boundary::{EtcdDifference, Input, Note};
 use holdfast_core::request::{AuthRequest, Request, Response};
-use holdfast_core::status::Status;
+use holdfast_core::{Effect, Status};
 
 use super::process::ProcessChecks;
 use crate::checks::history::matching::goes_through_log;

@@ -22,7 +22,7 @@ pub mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::MemberId;
-use holdfast_core::command::RequestId;
+use holdfast_core::internal::command::RequestId;
 
 use super::Violation;
 use crate::counts;

@@ -9,12 +9,10 @@ mod limits;
 mod status;
 mod streams;
 
-use holdfast_core::Node;
 use holdfast_core::base::{Instant, MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, Input, Note};
-use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
-use holdfast_core::status::Status;
+use holdfast_core::{Gauges, Node, Status};
 
 use super::cluster::{Checks, Turn};
 use super::{Violation, require};

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use holdfast_core::auth::{AuthBackup, UserBackup};
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
+use holdfast_core::internal::auth::{AuthBackup, UserBackup};
 use holdfast_core::request::{
     AuthRequest, AuthResponse, DeleteRangeRequest, Permission, PermissionKind, PutRequest, Request,
     RequestOp, Secret, TxnRequest,
 };
-use holdfast_core::status::Status;
 
 /// User and auth revision of a request, as recorded in its log entry. A request without credentials has an empty name
 /// and revision 0.

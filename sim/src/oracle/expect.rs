@@ -1,7 +1,7 @@
 //! A predicted response, and whether an actual one agrees with it.
 
+use holdfast_core::Status;
 use holdfast_core::request::{Request, RequestOp, Response, ResponseOp, TxnRequest, TxnResponse};
-use holdfast_core::status::Status;
 
 use super::range::{self, Pool};
 

@@ -1,8 +1,8 @@
 //! The model of the membership: a list of all current and former members, and etcd's rules for membership changes.
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Header, Member, Request, Response};
-use holdfast_core::status::Status;
 
 /// A membership change, as a log entry contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,7 +211,7 @@ pub fn change_of(request: &Request, learners_max: u32) -> Option<Change> {
         Request::MemberAdd { peer_urls, is_learner, unix_s } => {
             let mut peer_urls = peer_urls.clone();
             peer_urls.sort();
-            let id = holdfast_core::members::derive_added_member_id(&peer_urls, *unix_s);
+            let id = holdfast_core::internal::members::derive_added_member_id(&peer_urls, *unix_s);
             Change::Add { id, peer_urls, is_learner: *is_learner, learners_max }
         }
         Request::MemberRemove { id } => Change::Remove(*id),

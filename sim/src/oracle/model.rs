@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use holdfast_core::Status;
 use holdfast_core::base::{KeyRange, LeaseId, MemberId};
-use holdfast_core::command::LeaseCheckpoint;
+use holdfast_core::internal::command::LeaseCheckpoint;
 use holdfast_core::request::{
     Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, Member, RangeRequest,
     Request, RequestOp, Response, Secret, TxnRequest,
 };
-use holdfast_core::status::Status;
 
 use super::auth::{Accounts, EntryUser};
 use super::expect::Expected;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::request::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder,
     SortTarget, TxnRequest,
 };
-use holdfast_core::status::Status;
 
 /// Largest lease TTL in seconds that etcd grants.
 const TTL_MAX_S: i64 = 9_000_000_000;

@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
+use holdfast_core::Status;
 use holdfast_core::base::{KeyRange, KeyValue, LeaseId};
 use holdfast_core::request::{
     Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, DeleteRangeResponse, Header,
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
-use holdfast_core::status::Status;
 
 use super::range::{self, Pool};
 use super::store::Store;

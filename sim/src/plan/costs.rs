@@ -1,9 +1,9 @@
 //! The cost of work: how long it takes, in which batches it is done, and the clients that request too much of it.
 
+use holdfast_core::IntegrityChecks;
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::IntegrityChecks;
-use holdfast_core::sizes::Sizes;
-use holdfast_core::work::BYTES_PER_UNIT;
+use holdfast_core::internal::sizes::Sizes;
+use holdfast_core::internal::work::BYTES_PER_UNIT;
 
 use super::extra_conditions::draw_condition;
 use super::{MS, MembershipPlan, Plan, Profile, SECOND};

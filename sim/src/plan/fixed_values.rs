@@ -1,6 +1,6 @@
 //! Plans without random values: what a scenario leaves open is the same for each seed.
 
-use holdfast_core::node::IntegrityChecks;
+use holdfast_core::IntegrityChecks;
 
 use super::{MS, MemberPlan, Plan, SECOND};
 use crate::disk::DiskFaults;

@@ -1,6 +1,6 @@
 //! The plan of a cluster that moves from etcd.
 
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::state::STATE_VERSION;
 
 use super::{Plan, Profile, ReleasePlan, SECOND};
 use crate::rng::Rng;

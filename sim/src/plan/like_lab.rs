@@ -1,8 +1,8 @@
 //! Scenarios of version 2, which mean the same in the simulator as in a lab.
 
+use holdfast_core::IntegrityChecks;
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::IntegrityChecks;
-use holdfast_core::sizes::Sizes;
+use holdfast_core::internal::sizes::Sizes;
 use holdfast_scenarios::{Action, Condition, ScenarioStep, When};
 
 use super::{MS, Plan, Profile, SECOND};

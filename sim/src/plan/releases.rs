@@ -1,6 +1,6 @@
 //! Releases: members whose programs support an earlier version of `State`, and upgrades and downgrades of programs.
 
-use holdfast_core::state::DOWNGRADES_SINCE;
+use holdfast_core::internal::state::DOWNGRADES_SINCE;
 
 use super::{MemberPlan, SECOND};
 use crate::rng::Rng;

@@ -6,7 +6,7 @@ use std::ops::{Range, RangeBounds};
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::Alarm;
-use holdfast_core::wal::EntryKind;
+use holdfast_core::storage::wal::EntryKind;
 
 /// The end of a period that lasts.
 pub const ONGOING: u64 = u64::MAX;

@@ -1,7 +1,7 @@
 //! The settings of a scenario: times, limits, network, disks and workloads.
 
-use holdfast_core::node::AutoCompaction;
-use holdfast_core::sizes::Sizes;
+use holdfast_core::AutoCompaction;
+use holdfast_core::internal::sizes::Sizes;
 use holdfast_scenarios::Known;
 use holdfast_scenarios::STATE_VERSIONS;
 use holdfast_scenarios::fields::Fields;

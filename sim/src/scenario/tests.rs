@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::members::derive_added_member_id;
+use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::request::{Credentials, Request, RequestOp};
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, StepUser, When};
 

@@ -3,11 +3,11 @@
 
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Note;
-use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::disk::{BLOCK_LEN, DiskOp};
-use holdfast_core::driver::{Driver, ReliableDisk, Setup};
+use holdfast_core::internal::driver::{Driver, ReliableDisk, Setup};
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::disk::{BLOCK_LEN, DiskOp};
 use holdfast_core::{Instant, Request, Response};
 use holdfast_scenarios::Damage;
 

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::MemberId;
-use holdfast_core::boundary::Eviction;
-use holdfast_core::boundary::Note;
-use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::boundary::{Eviction, Note};
+use holdfast_core::internal::driver::{Driver, Setup};
 use holdfast_core::{Effect, Input, Instant, Node};
 
 use super::calls::{Calls, number_of};
@@ -470,7 +469,8 @@ impl Cluster {
         for effect in std::mem::take(&mut self.driver(m).effects.list) {
             match effect {
                 Effect::Append { frames, .. } => {
-                    self.members[m].written.log_bytes += holdfast_core::disk::round_up(frames.len() as u64);
+                    self.members[m].written.log_bytes +=
+                        holdfast_core::storage::disk::round_up(frames.len() as u64);
                 }
                 Effect::Checkpoint(step) => self.on_checkpoint_step(m, &step)?,
                 Effect::Reply { waiter, result, .. } => self.on_reply(m, waiter, result)?,

@@ -2,7 +2,7 @@
 //! Source: docs/operate/memory.md ("A client that takes too much").
 
 use holdfast_core::base::LeaseId;
-use holdfast_core::clients::ClientSelector;
+use holdfast_core::internal::clients::ClientSelector;
 use holdfast_core::request::LeaseGrantRequest;
 use holdfast_core::{Instant, Request, Response, Status};
 

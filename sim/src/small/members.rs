@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::internal::driver::{Driver, Setup};
 use holdfast_core::peer::{PeerMessage, PeerResponse};
-use holdfast_core::{Instant, Request, Response, Status, ledger};
+use holdfast_core::storage::ledger;
+use holdfast_core::{Instant, Request, Response, Status};
 use holdfast_scenarios::Damage;
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};

@@ -2,8 +2,8 @@
 //! modest clients are served. Source: docs/operate/memory.md.
 
 use holdfast_core::boundary::UNREAD_NS;
+use holdfast_core::internal::sizes::Sizes;
 use holdfast_core::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use holdfast_core::sizes::Sizes;
 use holdfast_core::{Request, Response, Status};
 
 use super::calls::{Call, NEVER, bytes, delete, list};

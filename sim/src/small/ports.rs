@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use holdfast_core::clients::{
+use holdfast_core::internal::clients::{
     Account, AccountAnswer, ClientRules, ConnectionId, Decision, Grant, HoldingKind, InNode, MemoryHolder,
     Need, Requester, Scale,
 };
-use holdfast_core::memory::ProgramMemory;
+use holdfast_core::internal::memory::ProgramMemory;
 use holdfast_core::{ClientAddress, Input, Instant, Response, Status};
 
 use super::calls::{Call, NEVER, number_of};

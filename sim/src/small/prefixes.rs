@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::quotas::QuotaRules;
+use holdfast_core::internal::quotas::QuotaRules;
 use holdfast_core::request::{AuthRequest, CompactRequest, Secret};
 use holdfast_core::{Input, Request, Response, Status};
 

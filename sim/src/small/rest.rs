@@ -2,14 +2,14 @@
 //! believes that it has stored.
 
 use holdfast_core::base::{LogIndex, Lsn};
-use holdfast_core::checkpoint::CheckpointStep;
-use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::driver::ReliableDisk;
-use holdfast_core::ledger::{self, Ledger};
-use holdfast_core::recover::Found;
+use holdfast_core::internal::driver::ReliableDisk;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::RangeRequest;
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::watermark;
+use holdfast_core::storage::checkpoint::CheckpointStep;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::ledger::{self, Ledger};
+use holdfast_core::storage::recover::Found;
+use holdfast_core::storage::wal::watermark;
 use holdfast_core::{Instant, Request};
 
 use super::calls::{NEVER, bytes, end_of};

@@ -5,13 +5,14 @@ mod truth;
 
 use std::ops::Range;
 
-use holdfast_core::Request;
-use holdfast_core::Response;
 use holdfast_core::base::LeaseId;
-use holdfast_core::changes::{ChangesAnswer, ChangesQuery, Position, TrailEntry, TrailId, TrailPage};
+use holdfast_core::internal::changes::{
+    ChangesAnswer, ChangesQuery, Position, TrailEntry, TrailId, TrailPage,
+};
+use holdfast_core::internal::state::{STAMPS_SINCE, STATE_VERSION};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{AuthRequest, LeaseGrantRequest, PutRequest, Secret};
-use holdfast_core::state::{STAMPS_SINCE, STATE_VERSION};
+use holdfast_core::{Request, Response};
 
 use super::calls::Call;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};

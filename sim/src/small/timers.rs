@@ -3,9 +3,8 @@
 
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::{EventKind, IntegrityCheck, Note};
-use holdfast_core::node::AutoCompaction;
 use holdfast_core::request::{LeaseGrantRequest, PutRequest};
-use holdfast_core::{Request, Response};
+use holdfast_core::{AutoCompaction, Request, Response};
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::{Outcome, ms, require};

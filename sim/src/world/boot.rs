@@ -3,20 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use holdfast_core::Options;
-use holdfast_core::TestOptions;
-use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
 use holdfast_core::boundary::Input;
-use holdfast_core::check::RequestLimits;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::driver::ReliableDisk;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{AutoCompaction, Boot, BootError, Config, Node};
-use holdfast_core::recover;
-use holdfast_core::recover::{EarlierRuns, Found, Loss, ReadWith, RecoverError, Recovered, Source};
-use holdfast_core::wal::Identity;
-use holdfast_core::wal::seal::Tail;
+use holdfast_core::internal::TestOptions;
+use holdfast_core::internal::admit::AdmitConfig;
+use holdfast_core::internal::check::RequestLimits;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::driver::ReliableDisk;
+use holdfast_core::internal::members::Bootstrap;
+use holdfast_core::storage::recover;
+use holdfast_core::storage::recover::{EarlierRuns, Found, Loss, ReadWith, RecoverError, Recovered, Source};
+use holdfast_core::storage::wal::Identity;
+use holdfast_core::storage::wal::seal::Tail;
+use holdfast_core::{AutoCompaction, Boot, BootError, Config, Node, Options};
 
 use super::World;
 use super::environment::Phase;

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use holdfast_core::base::LeaseId;
-use holdfast_core::members::derive_added_member_id;
+use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::request::{
     AuthRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request,
 };

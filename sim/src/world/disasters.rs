@@ -3,12 +3,12 @@
 //! The checks know one history, so the backup or the member has every entry that was applied anywhere. The new cluster
 //! must then keep all guarantees, as if the old one had continued.
 
-use holdfast_core::backup::{Backup, Restore, whole_history};
 use holdfast_core::base::{LogIndex, Term};
-use holdfast_core::conf::ConfCommand;
+use holdfast_core::internal::backup::{Backup, Restore, whole_history};
+use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::state::State;
 use holdfast_core::request::Member;
-use holdfast_core::state::State;
-use holdfast_core::wal::{EntryKind, HardState};
+use holdfast_core::storage::wal::{EntryKind, HardState};
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::World;

@@ -11,10 +11,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::Note;
+use holdfast_core::internal::seen::HistoryId;
+use holdfast_core::internal::state::State;
 use holdfast_core::request::Credentials;
-use holdfast_core::seen::HistoryId;
-use holdfast_core::state::State;
-use holdfast_core::wal::{Entry, RawFrame};
+use holdfast_core::storage::wal::{Entry, RawFrame};
 use holdfast_core::{Effect, Input, Instant, Node, Request};
 use holdfast_scenarios::{Down, RequestOutcome};
 

@@ -5,18 +5,18 @@
 
 use std::collections::VecDeque;
 
-use holdfast_core::apply::Applier;
-use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{EtcdDifference, Input};
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::etcd_peer::{may_come_from_etcd, may_reach_etcd};
+use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::backup::{Backup, Restore};
+use holdfast_core::internal::etcd_peer::{may_come_from_etcd, may_reach_etcd};
+use holdfast_core::internal::snapshot::StateEncoder;
+use holdfast_core::internal::state::{STATE_VERSION, State};
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::recover::Found;
-use holdfast_core::snapshot::StateEncoder;
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::wal::segment::DIR as LOG;
-use holdfast_core::wal::{Entry, HardState, Identity, Layout, LogResume};
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::recover::Found;
+use holdfast_core::storage::wal::segment::DIR as LOG;
+use holdfast_core::storage::wal::{Entry, HardState, Identity, Layout, LogResume};
 
 use super::World;
 use super::boot::recover_disk;

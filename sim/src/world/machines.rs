@@ -15,10 +15,9 @@ mod timeline;
 
 use std::ops::{Deref, DerefMut};
 
-use holdfast_core::ClientAddress;
 use holdfast_core::base::MemberId;
-use holdfast_core::checkpoint;
-use holdfast_core::node::Start;
+use holdfast_core::storage::checkpoint;
+use holdfast_core::{ClientAddress, Start};
 use holdfast_scenarios::{Action, MemberGroup, MemberRef};
 
 use super::boot::{bootstrap, ids};

@@ -4,8 +4,8 @@
 //! only some. Here such links stay cut, and clients that do not read stay frozen.
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::request::{PutRequest, RangeRequest, Request};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::World;

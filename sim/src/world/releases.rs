@@ -3,9 +3,9 @@
 //! Operators upgrade and downgrade the members one by one. A member with the previous release must stop at entries that
 //! it does not support. Such entries may be committed only after every member has run a program that supports them.
 
-use holdfast_core::command::Command;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::state::STATE_VERSION;
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::World;

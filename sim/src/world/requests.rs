@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::Status;
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Input, StreamOp};
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 
 use super::World;
 use super::clients::deadlines::schedule_deadline;

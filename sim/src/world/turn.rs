@@ -1,7 +1,7 @@
 //! The turn of a node, and how its effects are performed.
 
 use holdfast_core::boundary::{CheckpointStep, Effect, Eviction, Input, Note};
-use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;

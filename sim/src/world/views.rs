@@ -4,8 +4,8 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use holdfast_core::base::KeyRange;
-use holdfast_core::memory::Shares;
-use holdfast_core::mvcc::RecordRef;
+use holdfast_core::internal::memory::Shares;
+use holdfast_core::internal::mvcc::RecordRef;
 use holdfast_core::{Instant, Node};
 
 use super::World;

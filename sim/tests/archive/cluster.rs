@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use holdfast_archive::restore::Restored;
 use holdfast_archive::tables::Tables;
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{Key, LeaseId, LogIndex};
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::mvcc::Record;
 use holdfast_core::request::Member;
 use holdfast_sim::rng::Rng;
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use holdfast_archive::link::{BaseFile, Link};
 use holdfast_archive::names::{LinkName, Name};
 use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects, Visit};
-use holdfast_core::backup::Backup;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 
 #[derive(Clone, Default)]
 pub struct Store {

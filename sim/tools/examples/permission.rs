@@ -5,9 +5,9 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdfast_core::auth::{Auth, Principal, Right};
 use holdfast_core::base::KeyRange;
-use holdfast_core::command::AuthChange;
+use holdfast_core::internal::auth::{Auth, Principal, Right};
+use holdfast_core::internal::command::AuthChange;
 use holdfast_core::request::{Permission, PermissionKind, Secret};
 
 const ROLES: u32 = 1_000;

@@ -8,9 +8,8 @@ mod locks;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use holdfast_core::Request;
 use holdfast_core::base::LeaseId;
-use holdfast_core::status::Status;
+use holdfast_core::{Request, Status};
 use holdfast_sim::describe;
 use holdfast_sim::history::Op;
 use holdfast_sim::run::{Failure, arguments, program};

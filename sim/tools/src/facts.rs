@@ -7,10 +7,10 @@ mod health;
 use std::ops::Range;
 
 use holdfast_core::base::LeaseId;
-use holdfast_core::command::{Action, Command};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::seen::HistoryId;
-use holdfast_core::wal::EntryKind;
+use holdfast_core::internal::command::{Action, Command};
+use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::seen::HistoryId;
+use holdfast_core::storage::wal::EntryKind;
 use holdfast_incident::words::printable;
 use holdfast_scenarios::{Action as Step, MemberRef};
 use holdfast_sim::checks::cluster::commands::model_command;

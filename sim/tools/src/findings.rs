@@ -7,8 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use holdfast_core::base::{KeyRange, LeaseId};
-use holdfast_core::status::Status;
-use holdfast_core::{Request, Response};
+use holdfast_core::{Request, Response, Status};
 use holdfast_incident::words::printable;
 use holdfast_scenarios::{Action, REQUEST_TIMEOUT_NS};
 use holdfast_sim::checks::history::{AppliedLog, Checked, matching};

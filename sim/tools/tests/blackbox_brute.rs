@@ -8,15 +8,15 @@ use std::io::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, MemberId, WatchId};
 use holdfast_core::boundary::{Event, StreamOp, WatchCreate, WatchResponse};
-use holdfast_core::command::RequestId;
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::command::RequestId;
+use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{
     CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest,
     LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
-use holdfast_core::status::Status;
 use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Judgement};

@@ -7,19 +7,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast_core::Options;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input};
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, Node, Start};
-use holdfast_core::recover::{self, Listed, Recovered};
+use holdfast_core::internal::members::Bootstrap;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::{
     Alarm, CompactRequest, Compare, CompareUnion, Credentials, DeleteRangeRequest, LeaseGrantRequest,
     PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{Layout, LayoutConfig};
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::recover::{self, Listed, Recovered};
+use holdfast_core::storage::wal::{Layout, LayoutConfig};
+use holdfast_core::{Boot, Config, Node, Options, Start};
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 
 const LAYOUT: LayoutConfig =

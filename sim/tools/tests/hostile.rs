@@ -12,17 +12,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use forger::Forger;
+use holdfast_core::Status;
 use holdfast_core::base::{Instant, LeaseId, MemberId, WaiterId};
-use holdfast_core::boundary::Halt;
-use holdfast_core::boundary::{Effect, Input, Note};
-use holdfast_core::conf::ConfCommand;
-use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::boundary::{Effect, Halt, Input, Note};
+use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::driver::{Driver, Setup};
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{
     Credentials, LeaseGrantRequest, Member, PutRequest, RangeRequest, Request, Response,
 };
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::{Rng, derive};

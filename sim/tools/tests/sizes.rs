@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use holdfast_core::sizes::Sizes;
+use holdfast_core::internal::sizes::Sizes;
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::small::scaled_sizes;
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 15] = [
+const CONSTANTS: [(&str, &[&str]); 17] = [
     ("Seeds have clusters on both sides of it.", &["SMALL_CLUSTER_VOTERS_MAX"]),
     (
         "It decides whether a disk is slow.",
@@ -32,6 +32,8 @@ const CONSTANTS: [(&str, &[&str]); 15] = [
         "It bounds a page of the trail, which the auditor of the seeds leaves anywhere.",
         &["PAGE_BYTES_MAX", "PAGE_ENTRIES_MAX"],
     ),
+    ("It bounds a question about stamps. The server refuses a larger one.", &["ASKED_MAX"]),
+    ("It is a fraction of the memory limit, which seeds vary.", &["CLIENTS_MIN"]),
     ("It is the size of a block of stamps. Most seeds fill several.", &["ROWS_MAX"]),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (
@@ -50,6 +52,7 @@ const CONSTANTS: [(&str, &[&str]); 15] = [
     (
         "It is a time.",
         &[
+            "CLOCK_DIFFERENCE_MS_MAX",
             "PERIOD_NS_MAX",
             "REMOVAL_NOTICE_ELECTIONS_MAX",
             "REQUEST_TICKS_MIN",

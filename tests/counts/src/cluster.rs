@@ -2,10 +2,9 @@
 
 use holdfast_core::base::{MemberId, StreamId};
 use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, Node, Start};
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::{ClientAddress, Instant, Options, WaiterId};
+use holdfast_core::{Boot, ClientAddress, Config, Instant, Node, Options, Start, WaiterId};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 

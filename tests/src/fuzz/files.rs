@@ -5,15 +5,15 @@
 //! some positions.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use holdfast_core::backup::{Restore, RestoreError};
 use holdfast_core::base::{LogIndex, Lsn, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::{CheckpointDecoder, CheckpointEncoder, CheckpointHeader};
-use holdfast_core::disk::BLOCK_LEN;
+use holdfast_core::internal::backup::{Restore, RestoreError};
+use holdfast_core::internal::snapshot::{StateDecoder, StateEncoder};
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::Request;
-use holdfast_core::snapshot::{StateDecoder, StateEncoder};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{
+use holdfast_core::storage::checkpoint::{CheckpointDecoder, CheckpointEncoder, CheckpointHeader};
+use holdfast_core::storage::disk::BLOCK_LEN;
+use holdfast_core::storage::wal::{
     Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, RawFrame, Replay, SegmentHeader,
 };
 use holdfast_net::backup::{Snapshot, SnapshotReadError};

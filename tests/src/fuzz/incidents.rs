@@ -4,9 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use holdfast_core::base::{Instant, LeaseId, StreamId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits, StreamOp};
-use holdfast_core::node::{Config, Start};
-use holdfast_core::recover::Listed;
 use holdfast_core::request::{AuthRequest, Credentials, Request};
+use holdfast_core::storage::recover::Listed;
+use holdfast_core::{Config, Start};
 use holdfast_incident::recording::{Opening, RecordedRun, Recorder};
 use holdfast_incident::{Incident, Timeline, file, page, scenario, why};
 use holdfast_net::convert;

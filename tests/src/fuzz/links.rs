@@ -8,9 +8,9 @@ use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects
 use holdfast_archive::replay::Goal;
 use holdfast_archive::restore::Restored;
 use holdfast_archive::spans::Spans;
-use holdfast_core::backup::Backup;
 use holdfast_core::base::KeyRange;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use prost::Message;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/archive-format-1/plain/");

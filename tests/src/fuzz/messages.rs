@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, KeyValue, LeaseId, LogIndex, MemberId};
 use holdfast_core::boundary::{Event, EventKind};
-use holdfast_core::codec::Encoder;
+use holdfast_core::internal::codec::Encoder;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
 use holdfast_core::request::Member;
 use holdfast_member::config::JwtOptions;

@@ -3,13 +3,13 @@
 //! Shape of an input: any number of `kind u8 | length u16, little-endian | message`. All are sent to the same node.
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::{Instant, LeaseId, StreamId, WaiterId};
 use holdfast_core::boundary::{Effect, Input, StreamOp};
-use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::members::Bootstrap;
+use holdfast_core::internal::driver::{Driver, Setup};
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::{self as core, AuthRequest, Credentials, Request, Response, Secret};
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::convert;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_sim::disk::{DiskFaults, SimDisk};

@@ -1,6 +1,6 @@
 //! Fuzz targets for texts that people write: the settings of the server, and single values.
 
-use holdfast_core::url::Url;
+use holdfast_core::internal::url::Url;
 use holdfast_ctl::client::endpoint::Endpoint;
 use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_net::go::{duration, number, quote};

@@ -1,14 +1,12 @@
 //! Flags whose effect takes minutes, or is hard to observe from outside. The tests pass them to a node in this process,
 //! with the code that the server uses, and control its time.
 
-use holdfast_core::Options;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, Node, Start};
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::{Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response};
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
+use holdfast_core::{Boot, Config, Node, Options, Start, Status};
 use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_member::member::boot::node_config;
 

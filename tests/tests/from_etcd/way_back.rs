@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use holdfast_core::base::LogIndex;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::ledger::Ledger;
-use holdfast_core::recover::Recovered;
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::to_etcd::Conversion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::internal::to_etcd::Conversion;
+use holdfast_core::storage::ledger::Ledger;
+use holdfast_core::storage::recover::Recovered;
 use holdfast_member::disk::durable::FlushMethod;
 use holdfast_member::disk::{Disk as _, RealDisk};
 use holdfast_net::from_etcd::{DATABASE, write};

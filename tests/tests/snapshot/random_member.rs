@@ -7,16 +7,16 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
-use holdfast_core::apply::Applier;
 use holdfast_core::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::command::{Action, Command, CommandHeader, RequestId};
-use holdfast_core::conf::ConfCommand;
-use holdfast_core::disk::DiskOp;
+use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::command::{Action, Command, CommandHeader, RequestId};
+use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::snapshot::StateEncoder;
+use holdfast_core::internal::state::{STATE_VERSION, State};
 use holdfast_core::request::{Member, PutRequest};
-use holdfast_core::snapshot::StateEncoder;
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::wal::{
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::wal::{
     Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, Identity, Layout, LayoutConfig, LogResume,
 };
 use rand::{Rng, SeedableRng};
@@ -194,7 +194,7 @@ impl RandomMember {
             let ops = self.layout.reclaim(*through);
             self.perform(ops);
         }
-        let file = self.directory.join(holdfast_core::checkpoint::files::checkpoint_file(marker.0));
+        let file = self.directory.join(holdfast_core::storage::checkpoint::files::checkpoint_file(marker.0));
         self.checkpoints.push((file, self.revision(), self.writer.last()));
     }
 

@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 use std::io::Cursor;
 
-use holdfast_core::apply::Applier;
-use holdfast_core::auth::{Auth, AuthBackup, UserBackup};
 use holdfast_core::base::{LogIndex, Term};
-use holdfast_core::command::{Action, Command as LogCommand, CommandHeader, RequestId};
+use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::auth::{Auth, AuthBackup, UserBackup};
+use holdfast_core::internal::command::{Action, Command as LogCommand, CommandHeader, RequestId};
+use holdfast_core::internal::state::{STATE_VERSION, State};
 use holdfast_core::request::{Permission, PermissionKind, PutRequest};
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::wal::{Entry, EntryKind};
+use holdfast_core::storage::wal::{Entry, EntryKind};
 use holdfast_net::bolt::BoltWriter;
 use holdfast_net::proto::authpb;
 use holdfast_report::skip;

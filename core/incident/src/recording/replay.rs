@@ -6,11 +6,12 @@ use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
 use holdfast_core::base::Instant;
-use holdfast_core::codec::Decoder;
-use holdfast_core::node::BootError;
-use holdfast_core::recover::{ReadWith, RecoverError, Recovered};
+use holdfast_core::internal::codec::Decoder;
 use holdfast_core::request::RangeRequest;
-use holdfast_core::{Credentials, Effect, Effects, Input, Node, Request, Response, Status, WaiterId};
+use holdfast_core::storage::recover::{ReadWith, RecoverError, Recovered};
+use holdfast_core::{
+    BootError, Credentials, Effect, Effects, Input, Node, Request, Response, Status, WaiterId,
+};
 use thiserror::Error;
 
 use super::{FIRST_LINE, FRAME_HEADER_BYTES, Opening, RELEASE, Record, digest};
@@ -22,7 +23,6 @@ const ELECTION_NS_MAX: u64 = 1 << 48;
 
 /// Why a recording cannot be replayed at all.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum RecordingReadError {
     #[error("it is not a recording; `holdfast --recording-dir` writes one")]
     NoRecording,
@@ -44,7 +44,6 @@ pub enum RecordingReadError {
 
 /// Why a replay has no further turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReplayEnd {
     /// The file ends after a whole frame.
     End,

@@ -2,6 +2,7 @@
 //! Also the check of the quota when an entry is applied.
 
 use super::*;
+use crate::boundary::PastSize;
 use crate::request::Alarm;
 
 fn set_alarm(world: &mut World, activate: bool, alarm: Alarm) {

@@ -31,7 +31,6 @@ const UNITS: [(&str, u64); 8] = [
 
 /// Why a text is no duration, in Go's words.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DurationError {
     #[error("time: invalid duration {}", quoted(.0.as_bytes()))]
     Invalid(String),

@@ -7,7 +7,6 @@ use super::quote::quoted;
 /// Why a text is no number, in the words of `strconv`.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("strconv.{function}: parsing {}: {fault}", quoted(.text.as_bytes()))]
-#[non_exhaustive]
 pub struct NumberError {
     function: &'static str,
     text: String,
@@ -16,7 +15,6 @@ pub struct NumberError {
 
 /// What is wrong with a number. Source: Go strconv (ErrSyntax, ErrRange).
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NumberFault {
     #[error("invalid syntax")]
     Syntax,

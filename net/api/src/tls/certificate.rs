@@ -41,7 +41,6 @@ pub struct Certificate {
 
 /// Why bytes are not a certificate. The texts begin like those of Go.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ParseError {
     #[error("x509: malformed {0}")]
     Malformed(&'static str),

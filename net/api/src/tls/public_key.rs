@@ -20,7 +20,6 @@ pub const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 
 /// The key in a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PublicKey {
     /// Shape: the modulus is big-endian, without leading zero bytes.
     Rsa {
@@ -35,7 +34,6 @@ pub enum PublicKey {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Curve {
     P224,
     P256,
@@ -65,7 +63,6 @@ pub(super) enum Hash {
 
 /// Why a signature is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum SignatureError {
     #[error("x509: cannot verify signature: insecure algorithm {0}; sign with SHA-256")]
     Insecure(&'static str),

@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 
-use holdfast_core::backup::{Backup, Restore, RestoreError};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::{Backup, Restore, RestoreError};
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 use sha2::{Digest, Sha256};
 
 use super::HASH_BYTES;
@@ -73,7 +73,6 @@ pub enum CheckError {
 
 /// What `read_checked` has found besides the history.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct CheckedSnapshot {
     pub backup: Backup,
     /// The version of the cluster.

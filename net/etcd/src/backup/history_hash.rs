@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use holdfast_core::status::Status;
+use holdfast_core::Status;
 
 use super::bucket;
 use super::read::{Snapshot, SnapshotReadError, record_error};

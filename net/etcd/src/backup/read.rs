@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::auth::AuthBackup;
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{LogIndex, MemberId, Term};
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::auth::AuthBackup;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::mvcc::Record;
 
 use super::records::{self, RevisionKey};
 use super::{bucket, name};

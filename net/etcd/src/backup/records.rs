@@ -3,10 +3,10 @@
 use holdfast_api::accounts;
 use holdfast_api::proto::{authpb, etcdserverpb as pb};
 use holdfast_api::wire;
-use holdfast_core::auth::{ROOT, UserBackup};
 use holdfast_core::base::{KeyValue, LeaseId, LogIndex, MemberId};
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::auth::{ROOT, UserBackup};
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::mvcc::Record;
 use holdfast_core::request::{Alarm, Member, Permission};
 use prost::Message;
 use serde_json::{Value, json};

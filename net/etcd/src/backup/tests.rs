@@ -2,12 +2,12 @@
 
 use std::io::Cursor;
 
-use holdfast_core::auth::{AuthBackup, UserBackup};
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{Key, LeaseId, LogIndex, MemberId, Term, Value};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::auth::{AuthBackup, UserBackup};
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::mvcc::Record;
 use holdfast_core::request::{Alarm, Member, Permission, PermissionKind, Secret};
 
 use super::write::write;

@@ -2,10 +2,10 @@
 
 use std::io::{self, Seek, Write};
 
-use holdfast_core::auth::AuthBackup;
-use holdfast_core::backup::Backup;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::auth::AuthBackup;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 
 use super::{bucket, name, records};
 use crate::bolt::BoltWriter;

@@ -8,8 +8,8 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_core::backup::{Backup, Restore};
-use holdfast_core::cluster_version::Versions;
+use holdfast_core::internal::backup::{Backup, Restore};
+use holdfast_core::internal::cluster_version::Versions;
 
 use super::{DATABASE, EtcdMember, Rules, Unusable, read_files};
 use crate::backup::{ContentError, Scope, Snapshot};
@@ -24,7 +24,6 @@ const PAUSE: Duration = Duration::from_millis(130);
 
 /// How much could be read between the writes of etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Checked {
     All,
     WithoutHistory,

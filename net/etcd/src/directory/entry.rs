@@ -12,12 +12,12 @@ use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::command::{Action, AuthChange, Command, CommandHeader, RequestId};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::lease::effective_ttl;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::command::{Action, AuthChange, Command, CommandHeader, RequestId};
+use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::lease::effective_ttl;
 use holdfast_core::request::{Alarm, Secret};
-use holdfast_core::wal::{Entry, EntryKind};
+use holdfast_core::storage::wal::{Entry, EntryKind};
 use prost::Message;
 use serde_json::Value;
 use thiserror::Error;
@@ -38,7 +38,6 @@ pub(super) const ADD_LEARNER: i32 = 3;
 
 /// The flags that etcd uses when it applies an entry. They should be equal on all members.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Rules {
     pub lease_ttl_min_s: i64,
     pub learners_max: u32,
@@ -52,7 +51,6 @@ impl Rules {
 
 /// Why an entry cannot be translated. Each text follows "the entry is".
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UnknownEntry {
     #[error("not a request that etcd 3.5 to 3.7 writes")]
     Unknown,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::backup::Backup;
+use holdfast_core::internal::backup::Backup;
 use serde_json::Value;
 
 use super::Unusable;

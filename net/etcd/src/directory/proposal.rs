@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdfast_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_api::proto::{authpb, etcdserverpb as pb};
 use holdfast_api::{convert, request_message};
-use holdfast_core::command::{Action, AuthChange, Command, CommandHeader};
+use holdfast_core::internal::command::{Action, AuthChange, Command, CommandHeader};
 use prost::Message;
 
 use super::messages::{

@@ -3,7 +3,7 @@
 
 use std::io::ErrorKind;
 
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 
 use super::{UnknownEntry, Unusable};
 

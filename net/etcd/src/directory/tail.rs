@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{ClusterId, LogIndex, MemberId, Term};
-use holdfast_core::wal::{Entry, HardState, Identity};
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::storage::wal::{Entry, HardState, Identity};
 
 use super::log::{self, EtcdLogRecord};
 use super::messages::{self, ConfState};

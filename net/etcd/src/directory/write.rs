@@ -7,11 +7,11 @@ use std::io::{self, Seek, Write};
 
 use bytes::Bytes;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_core::backup::{Backup, whole_history};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::conf::ConfChangeKind;
+use holdfast_core::internal::backup::{Backup, whole_history};
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::conf::ConfChangeKind;
+use holdfast_core::internal::to_etcd::{Conversion, ConversionError, Outcome, TranslatedEntry};
 use holdfast_core::request::Member;
-use holdfast_core::to_etcd::{Conversion, ConversionError, Outcome, TranslatedEntry};
 use prost::Message;
 use serde_json::{Value, json};
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use holdfast_api::clock::time_text;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
-use holdfast_core::changes::{CLOCK_DIFFERENCE_MS_MAX, ChangesAnswer, ChangesQuery, TimeInLog};
-use holdfast_core::stamp::{Beginning, UnknownTime};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
+use holdfast_core::internal::changes::{CLOCK_DIFFERENCE_MS_MAX, ChangesAnswer, ChangesQuery, TimeInLog};
+use holdfast_core::internal::stamp::{Beginning, UnknownTime};
 use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};

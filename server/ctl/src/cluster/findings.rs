@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::{FullRule, MemberReport};
 use holdfast_client::CallError;
-use holdfast_core::quotas::CREATION_PERCENT;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
+use holdfast_core::internal::quotas::CREATION_PERCENT;
 use holdfast_incident::words;
 
 use super::overview::{MemberView, Overview};

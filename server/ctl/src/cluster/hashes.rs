@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 
 use super::etcd_move::EtcdMove;
 use super::findings::{Findings, is_denied};

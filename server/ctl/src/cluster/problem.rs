@@ -6,7 +6,7 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::holdfast::v1::memory_shortage::Share;
 use holdfast_api::proto::holdfast::v1::{CertificateEnd, MemberReport, Vacancy, member_fault, wait_verdict};
 use holdfast_api::server_info::NOT_SERVING;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 
 use super::overview::{DAY_SECONDS, MemberReading, MemberView, Overview, Silence, alarm};
 use super::probe::{ClockOffset, ProbeError};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::MemberReport;
 use holdfast_client::CallError;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_incident::event::{CampaignReason, Run};
 use holdfast_incident::{TimelineEntry, TimelineEvent};
 

@@ -2,7 +2,7 @@
 
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::{CallError, Client};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};

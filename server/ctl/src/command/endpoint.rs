@@ -3,7 +3,7 @@
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::{Client, Config};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

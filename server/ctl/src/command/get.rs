@@ -3,7 +3,7 @@
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::keys::{prefix_range, range_from};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use pb::range_request::{SortOrder, SortTarget};
 
 use super::journal::revision_at;

@@ -11,8 +11,8 @@ use holdfast_client::keys::prefix_range;
 use holdfast_client::queue::op;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client, Config, tls};
+use holdfast_core::Status as Refusal;
 use holdfast_core::boundary::{Event, EventKind};
-use holdfast_core::status::Status as Refusal;
 use pb::request_op::Request as Op;
 
 use crate::cli::globals;

@@ -4,7 +4,7 @@ use holdfast_api::go::number::{NumberError, parse_uint};
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::Client;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 
 use crate::exit::Exit;
 

@@ -9,8 +9,8 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_archive::replay::Goal;
 use holdfast_client::keys::prefix_range;
 use holdfast_client::{CallError, Client};
+use holdfast_core::Status as Refusal;
 use holdfast_core::base::{Key, KeyRange, KeyValue};
-use holdfast_core::status::Status as Refusal;
 use tokio::time::Instant;
 
 use self::plan::{Plan, counted, print_keys, read_pages};

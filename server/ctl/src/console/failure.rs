@@ -1,7 +1,7 @@
 //! Why a question has no answer, and what the user can do about it.
 
 use holdfast_client::CallError;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use serde_json::{Value, json};
 use tonic::Code;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_incident::words;
 use pb::range_request::{SortOrder, SortTarget};
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ pub mod plan;
 
 use bytes::Bytes;
 use futures_util::stream::TryStreamExt as _;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use serde::Deserialize;
 use serde_json::json;
 

@@ -7,9 +7,11 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use holdfast_client::keys::prefix_end;
-use holdfast_core::auth::{Auth, AuthBackup, Permission, PermissionKind, Right, UserBackup, UserIdentity};
+use holdfast_core::Status as Refusal;
 use holdfast_core::base::KeyRange;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::internal::auth::{
+    Auth, AuthBackup, Permission, PermissionKind, Right, UserBackup, UserIdentity,
+};
 use serde_json::{Value, json};
 
 use super::text::escaped;

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::{CallError, Client, ConnectError, LoginMethod};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use prost::Message;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;

@@ -12,7 +12,7 @@ use holdfast_client::connect::{Connector, Http2Error};
 use holdfast_client::endpoint::Security;
 use holdfast_client::error::is_server_error;
 use holdfast_client::{CallError, Endpoint, tls};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;

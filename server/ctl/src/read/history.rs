@@ -39,7 +39,7 @@ pub async fn read_latest(
             let request = pb::RangeRequest { revision: compact_revision, ..range.clone() };
             let then = match client.range(request).await {
                 // The history has been compacted again in the meantime.
-                Err(error) if error.is(holdfast_core::status::Status::Compacted) => {
+                Err(error) if error.is(holdfast_core::Status::Compacted) => {
                     compact_revision = 0;
                     continue;
                 }

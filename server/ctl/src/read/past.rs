@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::CallError;
 use holdfast_client::page::page;
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_incident::{Timeline, TimelineEntry};
 use tokio::time::timeout;
 use tonic::Code;

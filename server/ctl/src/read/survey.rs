@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::{CallError, Client};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_incident::{Incident, Missing, Timeline};
 use prost::Message;
 use tokio::join;

@@ -3,7 +3,7 @@
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::queue::op;
 use holdfast_client::{CallError, Client};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use pb::request_op::Request as Op;
 use tonic::Code;
 

@@ -16,7 +16,6 @@ const INVALID: &str = "auth: invalid auth options";
 
 /// The settings of authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AuthSettings {
     /// `--bcrypt-cost`
     pub bcrypt_cost: u32,

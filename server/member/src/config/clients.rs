@@ -16,7 +16,6 @@ pub const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Limits and options for the requests and connections of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClientSettings {
     /// `--max-txn-ops`
     pub max_txn_ops: u64,

@@ -18,7 +18,6 @@ const CONFLICTING_BOOTSTRAP: &str = "multiple discovery or bootstrap flags are s
 
 /// The identity of a member, and the cluster that it creates or joins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClusterSettings {
     /// `--name`
     pub name: String,
@@ -58,7 +57,6 @@ pub type MemberUrls = BTreeMap<String, Vec<Url>>;
 
 /// Why the flags describe no cluster in which this member can start. The texts are those of etcd.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ClusterError {
     #[error("error setting up initial cluster: {0}")]
     InvalidUrl(String),

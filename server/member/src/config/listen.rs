@@ -8,7 +8,6 @@ use super::value::GivenFlags;
 
 /// The URLs on which a member listens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ListenUrls {
     /// `--listen-client-urls`, of all schemes.
     pub client_urls: Vec<Url>,

@@ -78,7 +78,6 @@ impl Default for LogSettings {
 
 /// A mistake in the log flags. The texts are those of etcd, except for an unknown level, at which etcd panics.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum LogFlagError {
     #[error("--logger=capnslog is removed in v3.5")]
     Capnslog,

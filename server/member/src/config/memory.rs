@@ -1,7 +1,7 @@
-//! The memory limit of a member, and the settings that follow from it. `holdfast_core::memory` has the shares.
+//! The memory limit of a member, and the settings that follow from it. `holdfast_core::internal::memory` has the shares.
 
 use holdfast_core::boundary::Limits;
-use holdfast_core::memory::Shares;
+use holdfast_core::internal::memory::Shares;
 
 use super::value::GivenFlags;
 
@@ -14,7 +14,6 @@ const PEER_QUEUE_BYTES_MIN: u64 = 4 << 20;
 
 /// Settings about memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemorySettings {
     /// `--quota-backend-bytes`: 2 GiB if it was 0, `None` (no quota) if it was negative.
     pub quota_backend_bytes: Option<u64>,

@@ -10,7 +10,6 @@ const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
 
 /// What a member reports in its metrics, and of which delays it warns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Monitoring {
     /// `--metrics=extensive`
     pub extensive_metrics: bool,

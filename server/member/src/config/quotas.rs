@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_api::text_file::{self, TextFileError};
-use holdfast_core::quotas::{QuotaRules, RuleError};
+use holdfast_core::internal::quotas::{QuotaRules, RuleError};
 
 use super::MemorySettings;
 use super::report::ConfigReport;

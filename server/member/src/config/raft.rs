@@ -9,7 +9,6 @@ const ELECTION_MS_MAX: u64 = 50_000;
 
 /// The timing of heartbeats and elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RaftSettings {
     /// `--heartbeat-interval`, which is also the length of a tick.
     pub heartbeat_interval: Duration,

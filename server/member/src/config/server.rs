@@ -12,7 +12,6 @@ use super::{
 /// The settings, including defaults. Everything has been checked, except for settings that depend on the data
 /// directory. Only code that assembles a member receives all of them; each part receives its own groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ServerConfig {
     pub logs: LogSettings,
     pub listen: ListenUrls,
@@ -71,7 +70,6 @@ impl ServerConfig {
 
 /// Remarks on the settings, which are logged when logging has been set up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Remarks {
     pub warnings: Vec<String>,
     /// Logged at level info.

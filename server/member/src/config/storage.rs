@@ -7,7 +7,6 @@ use super::value::GivenFlags;
 
 /// Where and how a member stores its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StorageSettings {
     /// `--data-dir`; `NAME.etcd` if it was empty.
     pub data_dir: PathBuf,
@@ -27,7 +26,6 @@ pub struct StorageSettings {
 
 /// `--recording-dir` and `--recording-bytes`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordingSettings {
     pub directory: PathBuf,
     pub bytes_max: u64,

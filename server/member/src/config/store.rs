@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration::{self, GoDuration};
-use holdfast_core::lease;
-use holdfast_core::node::{AutoCompaction, IntegrityChecks, REVISION_INTERVAL_NS};
+use holdfast_core::internal::{REVISION_INTERVAL_NS, lease};
+use holdfast_core::{AutoCompaction, IntegrityChecks};
 use thiserror::Error;
 
 use super::report::ConfigReport;
@@ -12,7 +12,6 @@ use super::value::GivenFlags;
 
 /// The work that a member does on its data by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoreSettings {
     /// `--feature-gates=LeaseCheckpoint`: how often the leader records the remaining time of a lease.
     pub lease_checkpoint_interval: Option<Duration>,

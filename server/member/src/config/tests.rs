@@ -8,7 +8,7 @@ mod special_values;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::AutoCompaction;
 
 use super::flags::FLAGS;
 use super::table::{FlagSupport, FlagSyntax, IGNORED, ServerFlag};

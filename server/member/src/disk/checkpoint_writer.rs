@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::Input;
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::storage::checkpoint::Checkpoints;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -21,9 +21,9 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use holdfast_api::replacement;
-use holdfast_core::checkpoint;
-use holdfast_core::recover::is_own_file;
-use holdfast_core::wal::{self, watermark};
+use holdfast_core::storage::checkpoint;
+use holdfast_core::storage::recover::is_own_file;
+use holdfast_core::storage::wal::{self, watermark};
 pub(super) use owner::check_not_copied;
 pub use refusal::DirectoryRefusal;
 pub(crate) use removed::Cause;
@@ -230,7 +230,7 @@ fn is_own_path(path: &Path) -> bool {
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
     let replaced = [
         watermark::FILE,
-        holdfast_core::ledger::FILE,
+        holdfast_core::storage::ledger::FILE,
         super::ledger_writer::CONSENT_FILE,
         SIZE_FILE,
         owner::FILE,

@@ -13,9 +13,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use holdfast_core::checkpoint;
-use holdfast_core::lease::ttl_min_s;
-use holdfast_core::wal::{self, Layout, LayoutConfig, LogResume};
+use holdfast_core::internal::lease::ttl_min_s;
+use holdfast_core::storage::checkpoint;
+use holdfast_core::storage::wal::{self, Layout, LayoutConfig, LogResume};
 use holdfast_net::from_etcd::{DATABASE, EtcdMember, Rules, Unusable, is_segment};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use thiserror::Error;
@@ -47,7 +47,6 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why the files of etcd were not replaced.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum NotConverted {
     #[error(
         "--from-etcd: the data of etcd in {} cannot be used, and is not changed: {why}; {}; see {REFUSED_MOVE}",

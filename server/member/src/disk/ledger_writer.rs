@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::Input;
-use holdfast_core::ledger::{self, Ledger};
+use holdfast_core::storage::ledger::{self, Ledger};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;

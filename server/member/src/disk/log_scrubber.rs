@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::Input;
 use holdfast_core::base::Lsn;
-use holdfast_core::wal::Layout;
-use holdfast_core::wal::scrub::{DamagedSegment, LogScrub};
+use holdfast_core::storage::wal::Layout;
+use holdfast_core::storage::wal::scrub::{DamagedSegment, LogScrub};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 

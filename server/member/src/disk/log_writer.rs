@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_core::Input;
 use holdfast_core::base::Lsn;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::wal::Layout;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::wal::Layout;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

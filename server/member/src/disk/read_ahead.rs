@@ -5,8 +5,8 @@ use std::io;
 
 use bytes::Bytes;
 #[cfg(not(madsim))]
-use holdfast_core::recover::Listed;
-use holdfast_core::recover::Source;
+use holdfast_core::storage::recover::Listed;
+use holdfast_core::storage::recover::Source;
 
 use super::Disk;
 

@@ -7,9 +7,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast_core::disk::{BLOCK_LEN, DiskOp};
-use holdfast_core::recover::{Listed, is_own_file};
-use holdfast_core::{checkpoint, wal};
+use holdfast_core::storage::disk::{BLOCK_LEN, DiskOp};
+use holdfast_core::storage::recover::{Listed, is_own_file};
+use holdfast_core::storage::{checkpoint, wal};
 
 use super::Disk;
 use super::durable::{
@@ -205,9 +205,11 @@ fn is_log(file: &str) -> bool {
 mod tests {
     use bytes::BytesMut;
     use holdfast_core::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
-    use holdfast_core::recover::{self, Recovered};
-    use holdfast_core::state::STATE_VERSION;
-    use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, Identity, LayoutConfig};
+    use holdfast_core::internal::state::STATE_VERSION;
+    use holdfast_core::storage::recover::{self, Recovered};
+    use holdfast_core::storage::wal::{
+        Entry, EntryKind, Frame, FrameKind, FrameWriter, Identity, LayoutConfig,
+    };
 
     use super::*;
 

@@ -20,12 +20,12 @@ use checkpoint::{Checkpoints, Part};
 pub use files::StoppedMember;
 use history::History;
 use holdfast_api::go::system::error_text;
-use holdfast_core::backup::{Backup, whole_history};
 use holdfast_core::base::{KeyRange, LeaseId, LogIndex};
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::mvcc::RecordRef;
-use holdfast_core::state::State;
-use holdfast_core::wal::Identity;
+use holdfast_core::internal::backup::{Backup, whole_history};
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::mvcc::RecordRef;
+use holdfast_core::internal::state::State;
+use holdfast_core::storage::wal::Identity;
 pub use report::{FileFault, RescueDamage, RescueReport};
 use thiserror::Error;
 
@@ -41,7 +41,6 @@ pub struct Rescued {
 
 /// Why nothing was read.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum RescueError {
     #[error(
         "{} is in use by a running member; use `etcdctl snapshot save`, or stop it if a majority runs without it",

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::checkpoint::{Checkpoints, DamagedCheckpoint, Scrub};
+use holdfast_core::storage::checkpoint::{Checkpoints, DamagedCheckpoint, Scrub};
 use tokio::time::Instant;
 
 use super::Disk;

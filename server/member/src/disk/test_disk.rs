@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::recover::Listed;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::recover::Listed;
 use rustix::io::Errno;
 use shuttle::future::yield_now;
 

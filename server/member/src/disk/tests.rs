@@ -8,11 +8,11 @@ use bytes::{Bytes, BytesMut};
 use holdfast_core::Input;
 use holdfast_core::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::checkpoint::{self, Checkpoints};
-use holdfast_core::recover::{self, Found, Recovered};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::checkpoint::{self, Checkpoints};
+use holdfast_core::storage::recover::{self, Found, Recovered};
+use holdfast_core::storage::wal::{
     Entry, EntryKind, Frame, FrameKind, FrameWriter, Identity, LayoutConfig, watermark,
 };
 use rustix::io::Errno;

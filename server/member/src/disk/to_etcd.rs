@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use holdfast_api::go::humanize;
 use holdfast_core::boundary::Limits;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::ledger::{self, Ledger};
-use holdfast_core::recover::{self, EarlierRuns, Recovered};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::to_etcd::{Conversion, ConversionError};
-use holdfast_core::wal::{Identity, watermark};
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::internal::to_etcd::{Conversion, ConversionError};
+use holdfast_core::storage::ledger::{self, Ledger};
+use holdfast_core::storage::recover::{self, EarlierRuns, Recovered};
+use holdfast_core::storage::wal::{Identity, watermark};
 use holdfast_net::from_etcd::{DATABASE, EARLIEST, write};
 use thiserror::Error;
 
@@ -47,7 +47,6 @@ pub struct Converted {
 }
 
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum ToEtcdError {
     #[error(transparent)]
     Directory(#[from] DirectoryRefusal),

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use holdfast_core::wal::{Layout, Watermark};
+use holdfast_core::storage::wal::{Layout, Watermark};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, warn};

@@ -1,7 +1,7 @@
 //! Reads the clocks of this machine, for the moments in the journal.
 
 use holdfast_api::clock::WallClock;
-use holdfast_core::past::Clocks;
+use holdfast_core::internal::past::Clocks;
 use rustix::time::clock_gettime;
 use sha2::{Digest, Sha256};
 

@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
-use holdfast_core::past::{Measured, Moments, Noted};
+use holdfast_core::internal::past::{Measured, Moments, Noted};
 use tracing::warn;
 
 /// In the directory of the journal.

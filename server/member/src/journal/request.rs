@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{Event, EventKind};
 use holdfast_core::base::Instant;
-use holdfast_core::node::Node;
+use holdfast_core::internal::stamp::shortened;
 use holdfast_core::request::{AuthRequest, Credentials, Request};
-use holdfast_core::stamp::shortened;
-use holdfast_core::status::{Code, Status};
+use holdfast_core::{Code, Node, Status};
 use holdfast_net::core_handle::Origin;
 
 use crate::users;

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use holdfast_core::base::Instant;
-use holdfast_core::node::PastSize;
+use holdfast_core::boundary::PastSize;
 use tokio::sync::mpsc;
 use tracing::debug;
 

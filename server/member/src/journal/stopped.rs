@@ -5,7 +5,7 @@ use std::panic::{UnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
-use holdfast_core::past::Moments;
+use holdfast_core::internal::past::Moments;
 
 use super::moment_file::MomentFile;
 use super::timeline::StoredTimeline;

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::boundary::PastRevision;
-use holdfast_core::past::{Clocks, Moments, Noted, Past, Unknown};
+use holdfast_core::internal::past::{Clocks, Moments, Noted, Past, Unknown};
 use holdfast_net::journal::{Moment, UnknownMoment};
 
 use super::events::JournalEvents;

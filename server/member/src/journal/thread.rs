@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::TimelineResponse;
 use holdfast_core::Input;
-use holdfast_core::past::Clocks;
+use holdfast_core::internal::past::Clocks;
 use holdfast_net::journal::{Journal, JournalOwner, JournalRequest, Moment};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};

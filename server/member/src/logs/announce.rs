@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_api::go::duration::GoDuration;
+use holdfast_core::AutoCompaction;
 use holdfast_core::base::MemberId;
-use holdfast_core::node::AutoCompaction;
 use tracing::{info, warn};
 
 use crate::config::{ClusterState, Discovery, ETCD_VERSION, Remarks, ServerConfig};

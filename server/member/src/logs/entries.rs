@@ -3,11 +3,11 @@
 //! Source: etcd 3.7.4 server/auth/store.go, server/etcdserver/api/membership/cluster.go,
 //! server/etcdserver/txn/util.go (WarnOfFailedRequest).
 
-use holdfast_core::auth::{AuthChange, PermissionKind};
-use holdfast_core::command::Action;
-use holdfast_core::entry_report::{EntryReport, Subject};
-use holdfast_core::members::{ConfChangeKind, Member};
-use holdfast_core::status::Status;
+use holdfast_core::Status;
+use holdfast_core::internal::auth::{AuthChange, PermissionKind};
+use holdfast_core::internal::command::Action;
+use holdfast_core::internal::entry_report::{EntryReport, Subject};
+use holdfast_core::internal::members::{ConfChangeKind, Member};
 use holdfast_net::core_handle::ServerInfo;
 use tracing::{error, info, warn};
 

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{IntegrityCheck, Note};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_core::request::Alarm;
-use holdfast_core::status::Status;
+use holdfast_core::{AutoCompaction, Status};
 use holdfast_net::core_handle::ServerInfo;
 use holdfast_net::peer::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PeerNote, SENDER_REMOVED, VERSION_MISMATCH};
 use tracing::{debug, error, info, warn};

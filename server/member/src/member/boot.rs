@@ -9,21 +9,21 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use holdfast_core::Options;
 use holdfast_core::base::MemberId;
-use holdfast_core::boundary::Limits;
-use holdfast_core::check::RequestLimits;
-use holdfast_core::checkpoint::{self, Checkpoints};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::lease::ttl_min_s;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{BootError, Config, Node, PastSize, Remains};
-use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
+use holdfast_core::boundary::{Limits, PastSize};
+use holdfast_core::internal::Remains;
+use holdfast_core::internal::check::RequestLimits;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::lease::ttl_min_s;
+use holdfast_core::internal::members::Bootstrap;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::Member;
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::storage::checkpoint::{self, Checkpoints};
+use holdfast_core::storage::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
+use holdfast_core::storage::wal::seal::Tail;
+use holdfast_core::storage::wal::{DroppedFrame, Identity, Layout, watermark};
 use holdfast_core::verdict::Verdict;
-use holdfast_core::wal::seal::Tail;
-use holdfast_core::wal::{DroppedFrame, Identity, Layout, watermark};
+use holdfast_core::{BootError, Config, Node, Options};
 use holdfast_incident::recording::Opening;
 use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
@@ -124,7 +124,6 @@ pub struct Opened {
 }
 
 /// The contents of a member directory.
-#[non_exhaustive]
 pub enum Stored {
     Member(Box<Opened>),
     /// The member has no data yet.
@@ -375,7 +374,7 @@ pub fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) ->
         cluster_version: ClusterVersion::OURS,
         downgrade_check_ns: Some(nanos(config.cluster.downgrade_check_time)).filter(|pause_ns| *pause_ns > 0),
         integrity: config.store.integrity,
-        admit: holdfast_core::admit::AdmitConfig {
+        admit: holdfast_core::internal::admit::AdmitConfig {
             limits: RequestLimits {
                 txn_ops_max: u32::try_from(config.clients.max_txn_ops).unwrap_or(u32::MAX),
             },

@@ -8,10 +8,10 @@ use std::hash::Hash;
 use std::net::IpAddr;
 
 use holdfast_api::proto::holdfast::v1::{Client, ClientsResponse, WatchedRange};
+use holdfast_core::Node;
 use holdfast_core::base::Instant;
-use holdfast_core::node::Node;
+use holdfast_core::internal::txn::is_read_only;
 use holdfast_core::request::{Credentials, PutRequest, Request, RequestOp};
-use holdfast_core::txn::is_read_only;
 use holdfast_net::core_handle::Origin;
 
 use crate::member::streams::Streams;

@@ -9,9 +9,8 @@ mod calls;
 use std::ops::ControlFlow;
 
 use holdfast_core::base::Instant;
-use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input, Note};
-use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::node::PastSize;
+use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input, Note, PastSize};
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::peer::{Introductions, PeerEvent};
 use tokio::sync::{mpsc, oneshot};

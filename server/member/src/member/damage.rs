@@ -4,12 +4,13 @@
 //! empty one member after another.
 
 use holdfast_api::file_owner::{FileOwner, HEAD_LEN};
+use holdfast_core::BootError;
 use holdfast_core::boundary::Limits;
-use holdfast_core::checkpoint::Fault;
-use holdfast_core::node::{BootError, Remains};
-use holdfast_core::recover::{Listed, Loss, ReadWith, RecoverError, Recovered, is_own_file};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{HeaderError, Identity, Why, watermark};
+use holdfast_core::internal::Remains;
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::storage::checkpoint::Fault;
+use holdfast_core::storage::recover::{Listed, Loss, ReadWith, RecoverError, Recovered, is_own_file};
+use holdfast_core::storage::wal::{HeaderError, Identity, Why, watermark};
 
 use super::boot::StartError;
 use crate::disk::Disk;
@@ -71,8 +72,8 @@ mod tests {
     use std::{fs, io};
 
     use holdfast_core::base::{ClusterId, Lsn, MemberId};
-    use holdfast_core::wal::segment::segment_file;
-    use holdfast_core::wal::{Damage, SegmentHeader};
+    use holdfast_core::storage::wal::segment::segment_file;
+    use holdfast_core::storage::wal::{Damage, SegmentHeader};
 
     use super::*;
     use crate::disk::RealDisk;

@@ -2,7 +2,7 @@
 
 use holdfast_api::proto::holdfast::v1::{ClientBlock, DisconnectRequest, DisconnectResponse};
 use holdfast_core::base::Instant;
-use holdfast_core::clients::{Block, BlockError, Blocks, ClientSelector, Denial, Requester};
+use holdfast_core::internal::clients::{Block, BlockError, Blocks, ClientSelector, Denial, Requester};
 use holdfast_net::connection_memory::Connection;
 use tracing::warn;
 

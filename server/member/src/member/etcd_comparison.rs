@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use holdfast_api::equality::Equality;
 use holdfast_core::Input;
-use holdfast_core::backup::Backup;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::EtcdDifference;
+use holdfast_core::internal::backup::Backup;
 use holdfast_core::request::{Member, Request, Response, StatusResponse};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::from_etcd::EtcdPeers;

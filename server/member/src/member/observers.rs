@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use holdfast_core::base::{Instant, WaiterId};
-use holdfast_core::boundary::{Effect, Note};
-use holdfast_core::node::{AutoCompaction, Gauges, PastSize};
+use holdfast_core::boundary::{Effect, Note, PastSize};
+use holdfast_core::internal::watch::WATCHER_WITHOUT_MEMORY;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
-use holdfast_core::{Node, Response, Status};
+use holdfast_core::{AutoCompaction, Gauges, Node, Response, Status};
 use holdfast_net::core_handle::{Call, CoreHandle};
 use tokio::sync::watch;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::Options;
-use holdfast_core::node::PastSize;
+use holdfast_core::boundary::PastSize;
 
 use super::recovery::objection_time;
 use crate::config::ServerConfig;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{FullRule, QuotasState};
 use holdfast_core::base::Instant;
-use holdfast_core::quotas::{CREATION_PERCENT, GroupUse, QuotaRules, WARNING_PERCENT};
+use holdfast_core::internal::quotas::{CREATION_PERCENT, GroupUse, QuotaRules, WARNING_PERCENT};
 use holdfast_core::{Input, Node};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;

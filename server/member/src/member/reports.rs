@@ -1,9 +1,8 @@
 //! Passes the ends of requests to the log and the metrics.
 
-use holdfast_core::node::Node;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::status::Status;
+use holdfast_core::{Node, Status};
 use holdfast_net::core_handle::Origin;
 
 use crate::logs;

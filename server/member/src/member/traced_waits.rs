@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use holdfast_core::base::{LogIndex, WaiterId};
 use holdfast_core::boundary::Note;
-use holdfast_core::node::LogProgress;
+use holdfast_core::internal::LogProgress;
 use holdfast_core::{Effect, Node, Status};
 use holdfast_net::spans::Span;
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, GroupUsage};
 use holdfast_core::Node;
-use holdfast_core::clients::{ConnectionId, InNode, LeaseOwners, MemoryHolder};
-use holdfast_core::quotas::GroupUse;
+use holdfast_core::internal::clients::{ConnectionId, InNode, LeaseOwners, MemoryHolder};
+use holdfast_core::internal::quotas::GroupUse;
 use holdfast_net::connection_memory::{ConnectedClient, Connection, Traffic};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::core_handle::usage::TrafficSample;

@@ -2,10 +2,10 @@
 //!
 //! Source: etcd 3.7.4 server/storage/mvcc/metrics_txn.go, server/lease/lessor.go, server/etcdserver/apply/.
 
-use holdfast_core::command::Action;
-use holdfast_core::entry_report::{EntryReport, Subject};
-use holdfast_core::state::State;
-use holdfast_core::status::Status;
+use holdfast_core::Status;
+use holdfast_core::internal::command::Action;
+use holdfast_core::internal::entry_report::{EntryReport, Subject};
+use holdfast_core::internal::state::State;
 use prometheus::IntGaugeVec;
 
 use super::{Metrics, Registrar, Share};

@@ -1,7 +1,7 @@
 //! Metrics of the memory of a member, and of the budget for its clients.
 
-use holdfast_core::memory::{MemoryAccount, Shares};
-use holdfast_core::node::Node;
+use holdfast_core::Node;
+use holdfast_core::internal::memory::{MemoryAccount, Shares};
 use holdfast_net::connection_memory::ConnectionMemory;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntGauge, Opts};
 

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use holdfast_api::clock::WallClock;
+use holdfast_core::Status;
 use holdfast_core::boundary::Note;
+use holdfast_core::internal::txn::{is_read_only, is_serializable};
 use holdfast_core::request::{AuthRequest, Request, Response, ResponseOp, TxnResponse};
-use holdfast_core::status::Status;
-use holdfast_core::txn::{is_read_only, is_serializable};
 
 use crate::logs::entries::cause;
 use crate::metrics::{Metrics, Share, success};

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_core::node::Gauges;
+use holdfast_core::Gauges;
 use prometheus::{Histogram, HistogramVec, IntCounter};
 
 use super::Registrar;

@@ -15,7 +15,7 @@ use holdfast_client::keys::prefix_end;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client, Config, LoginMethod, tls};
 use holdfast_core::base::KeyValue;
-use holdfast_core::members::derive_member_id;
+use holdfast_core::internal::members::derive_member_id;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use holdfast_core::base::MemberId;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::request::Member;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::peer::{PeerTransport, request_members};
 
 use crate::config::ClusterSettings;

@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt, stream};
+use holdfast_core::Start;
 use holdfast_core::base::MemberId;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{MajorityRuns, Start};
+use holdfast_core::internal::MajorityRuns;
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::Member;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::peer::{MemberList, PeerRequestError, PeerTransport, request_members};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
@@ -66,7 +67,6 @@ pub struct Joined {
 
 /// Why the flags, or the lists that have arrived, do not allow this member to start.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum JoinRefusal {
     #[error(transparent)]
     Flags(#[from] ClusterError),

@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
-use holdfast_core::node::HostReport;
+use holdfast_core::internal::HostReport;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe};
 use thiserror::Error;

@@ -25,7 +25,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why the members could not be determined.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SrvError {
     #[error("error setting up initial cluster: {0}")]
     Refused(#[from] SrvMismatch),
@@ -35,7 +34,6 @@ pub enum SrvError {
 
 /// Why the records do not describe a cluster with this member.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SrvMismatch {
     /// The name of the domain or a record is invalid.
     #[error("{0}")]
@@ -53,7 +51,6 @@ pub enum SrvMismatch {
 
 /// What is not available. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unavailable {
     #[error(transparent)]
     Address(io::Error),

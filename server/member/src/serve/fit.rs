@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 
-use holdfast_core::checkpoint;
+use holdfast_core::storage::checkpoint;
 use tracing::error;
 
 use crate::config::MemorySettings;

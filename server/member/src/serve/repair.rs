@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::Vacancy;
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::Remains;
-use holdfast_core::wal::Identity;
+use holdfast_core::internal::Remains;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::listen::{SocketOptions, StandIn};
 use thiserror::Error;
 use tokio::sync::watch;

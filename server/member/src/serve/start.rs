@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use holdfast_api::proto::holdfast::v1::Vacancy;
+use holdfast_core::BootError;
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::BootError;
-use holdfast_core::wal::LayoutConfig;
+use holdfast_core::storage::wal::LayoutConfig;
 use holdfast_net::host_facts::Expiries;
 use holdfast_net::journal::{Journal, JournalOwner};
 use holdfast_net::peer::REMOVED;

@@ -27,7 +27,6 @@ pub struct Secured {
 
 /// Why a port cannot use TLS.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TlsError {
     /// A file that a flag names cannot be read or used.
     #[error(transparent)]

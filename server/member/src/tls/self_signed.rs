@@ -19,7 +19,6 @@ const DAYS_A_YEAR: u64 = 365;
 
 /// Why no certificate was created.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum GenerateError {
     #[error("cannot generate cert: {0} years are too long")]
     Validity(u64),

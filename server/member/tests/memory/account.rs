@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use holdfast_core::Request;
-use holdfast_core::auth::{Permission, PermissionKind};
 use holdfast_core::base::MemberId;
+use holdfast_core::internal::auth::{Permission, PermissionKind};
 use holdfast_core::request::{Alarm, AuthRequest};
 
 use crate::allocator::held_bytes;

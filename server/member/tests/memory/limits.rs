@@ -1,12 +1,11 @@
 //! Under a limit, a member refuses what grows, and serves what frees memory.
 
-use holdfast_core::Options;
-use holdfast_core::auth::Secret;
-use holdfast_core::memory::{ProgramMemory, Shares};
-use holdfast_core::read::READ_WITHOUT_MEMORY;
+use holdfast_core::internal::auth::Secret;
+use holdfast_core::internal::memory::{ProgramMemory, Shares};
+use holdfast_core::internal::read::READ_WITHOUT_MEMORY;
+use holdfast_core::internal::watch::WATCHER_WITHOUT_MEMORY;
 use holdfast_core::request::{Alarm, AuthResponse, PutRequest};
-use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
-use holdfast_core::{Input, Request, Response, Status};
+use holdfast_core::{Input, Options, Request, Response, Status};
 
 use crate::member::{MIB, Member, add_user, delete_before, grant, key, list, log_in, put};
 

@@ -1,14 +1,13 @@
 //! The only voter of a cluster, without a disk.
 
-use holdfast_core::Options;
 use holdfast_core::base::{LeaseId, StreamId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{
     AuthRequest, CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Secret,
 };
 use holdfast_core::{
-    Boot, Bootstrap, Config, Credentials, Effect, Effects, Input, Instant, Node, Request, Response, Start,
-    Status, WaiterId,
+    Boot, Bootstrap, Config, Credentials, Effect, Effects, Input, Instant, Node, Options, Request, Response,
+    Start, Status, WaiterId,
 };
 
 pub const MIB: u64 = 1 << 20;

@@ -9,7 +9,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::page::page;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client, Config, ConnectError};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_member::http::ports::response;
 use holdfast_member::http::{HttpResponse, SCRAPE, TEXT, health_body};
 use holdfast_net::listen::PlainHttp;

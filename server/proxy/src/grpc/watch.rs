@@ -12,7 +12,7 @@ use futures_util::Stream;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::watch::{WatchUpdate, Watcher};
 use holdfast_client::{CallError, Client};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use holdfast_api::go::system::error_text;
-use holdfast_core::ledger::{self, Doubt, Ledger};
+use holdfast_core::storage::ledger::{self, Doubt, Ledger};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};

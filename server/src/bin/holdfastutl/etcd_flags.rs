@@ -1,7 +1,7 @@
 //! Finds the flags of a member that etcd would refuse. A test compares the lists with each release.
 
 use holdfast_api::go::number;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_net::from_etcd::EARLIEST;
 
 const ONLY_IN_HOLDFAST: &str = "auto-free-space client-memory-bytes from-etcd local-journal members-file \

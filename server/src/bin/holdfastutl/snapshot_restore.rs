@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use holdfast_core::members::Bootstrap;
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_ctl::archive::moment::{AT, GENERATION, REVISION};
 use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, single_base};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_api::go::humanize;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};

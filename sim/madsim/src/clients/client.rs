@@ -425,7 +425,7 @@ impl Client {
                 if matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) {
                     history.mark("deadlines");
                 }
-                if status.message().starts_with(holdfast_core::status::Status::Timeout.text()) {
+                if status.message().starts_with(holdfast_core::Status::Timeout.text()) {
                     history.mark("server_timeouts");
                 }
                 None

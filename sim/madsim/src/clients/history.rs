@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::Status;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 
 use super::trace;
 use holdfast_sim::blackbox::history::{self as blackbox, ClientHistory, StreamMessage};

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use holdfast_core::BootError;
 use holdfast_core::boundary::Limits;
-use holdfast_core::node::BootError;
-use holdfast_core::wal::{LayoutConfig, watermark};
+use holdfast_core::storage::wal::{LayoutConfig, watermark};
 use holdfast_member::config::{ClusterState, FlagContext, ServerConfig, StartAction, parse};
 use holdfast_member::host::Progress;
 use holdfast_member::journal::JournalWriter;

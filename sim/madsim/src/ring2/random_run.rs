@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use holdfast_core::boundary::Limits;
-use holdfast_core::lease::ttl_min_s;
-use holdfast_core::wal::LayoutConfig;
+use holdfast_core::internal::lease::ttl_min_s;
+use holdfast_core::storage::wal::LayoutConfig;
 use holdfast_member::member::clock::HostClock;
 use holdfast_net::clock::WallClock;
 use madsim::runtime::NodeHandle;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::lease::ttl_min_s;
+use holdfast_core::internal::lease::ttl_min_s;
 use holdfast_member::member::clock::HostClock;
 use holdfast_net::clock::WallClock;
 use holdfast_scenarios::RequestOutcome;

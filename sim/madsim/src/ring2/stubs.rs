@@ -3,9 +3,9 @@
 use std::future::ready;
 
 use futures_util::{StreamExt, stream};
+use holdfast_core::Status;
 use holdfast_core::boundary::{StreamOp, WatchCreate};
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, Request, Response};
-use holdfast_core::status::Status;
 use holdfast_net::core_response::IntoCoreResponse;
 use holdfast_net::proto::etcdserverpb::watch_request::RequestUnion;
 use holdfast_net::proto::etcdserverpb::{

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_scenarios::{Action, Condition, Part, ScenarioStep, StepRequest, StepUser, When};
 
 use super::stubs;

@@ -1,7 +1,7 @@
 //! Translates log entries into commands of the model.
 
-use holdfast_core::command::{Action, AuthChange};
-use holdfast_core::conf::ConfChangeKind;
+use holdfast_core::internal::command::{Action, AuthChange};
+use holdfast_core::internal::conf::ConfChangeKind;
 use holdfast_core::request::{Alarm, AuthRequest, CompactRequest, LeaseGrantRequest, Member, Request};
 
 use crate::oracle::members::Change;

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::AutoCompaction;
 use holdfast_core::boundary::PastRevision;
-use holdfast_core::node::AutoCompaction;
 
 use super::Checks;
 use crate::marks::Mark;

@@ -1,9 +1,9 @@
 //! Checks that members notice damaged checkpoints and lost disks.
 
 use holdfast_core::base::LogIndex;
-use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_core::introduction::Objection;
-use holdfast_core::recover::Found;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::recover::Found;
 
 use super::Checks;
 use super::members::is_quorum;

@@ -1,6 +1,6 @@
 //! What the checks expect after a restore or a forced start.
 
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::Member;
 
 use super::Checks;

@@ -1,12 +1,12 @@
 //! Downgrades of the cluster version: what the log makes of them, and the checks that members agree with that.
 
-use holdfast_core::cluster_version::{ClusterVersion, Versions};
-use holdfast_core::command;
-use holdfast_core::command::Command;
-use holdfast_core::raft::Payload;
+use holdfast_core::Status;
+use holdfast_core::internal::cluster_version::{ClusterVersion, Versions};
+use holdfast_core::internal::command;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::{DowngradeAction, Request, Response};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::Checks;

@@ -1,7 +1,7 @@
 //! Checks that the cluster makes progress after the faults.
 
+use holdfast_core::Status;
 use holdfast_core::base::LogIndex;
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::Checks;

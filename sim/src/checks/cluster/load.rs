@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use holdfast_core::boundary::Input;
-use holdfast_core::command::RequestId;
+use holdfast_core::internal::command::RequestId;
+use holdfast_core::internal::sizes::Sizes;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{Compare, CompareUnion, Request, RequestOp};
-use holdfast_core::sizes::Sizes;
 use raft::eraftpb::MessageType;
 
 use super::Checks;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, MemberId, Term};
-use holdfast_core::recover::Found;
-use holdfast_core::wal::{Entry, EntryKind, FrameKind, HardState, RawFrame};
+use holdfast_core::storage::recover::Found;
+use holdfast_core::storage::wal::{Entry, EntryKind, FrameKind, HardState, RawFrame};
 
 use crate::checks::{Broken, broken};
 use crate::history::LogEntry;
@@ -23,7 +23,7 @@ pub struct LogRecord {
 impl LogRecord {
     /// Whether it equals this committed entry.
     pub fn is(&self, committed: &LogEntry) -> bool {
-        use holdfast_core::raft::Payload;
+        use holdfast_core::internal::raft::Payload;
         let (kind, bytes): (_, &[u8]) = match &committed.payload {
             Payload::Empty => (EntryKind::Normal, &[]),
             Payload::Command(bytes) => (EntryKind::Normal, bytes),
@@ -383,8 +383,8 @@ impl MemberLog {
 #[cfg(test)]
 mod tests {
     use holdfast_core::base::{ClusterId, Lsn};
-    use holdfast_core::state::State;
-    use holdfast_core::wal::{FrameWriter, Identity, LogResume, Replayed};
+    use holdfast_core::internal::state::State;
+    use holdfast_core::storage::wal::{FrameWriter, Identity, LogResume, Replayed};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{KeyValue, WaiterId};
-use holdfast_core::mvcc::Mvcc;
+use holdfast_core::internal::mvcc::Mvcc;
 use holdfast_core::request::{Request, Response, ResponseOp};
 
 use super::Checks;

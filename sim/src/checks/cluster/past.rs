@@ -1,7 +1,7 @@
 //! Checks queries for the revision at an earlier time.
 
+use holdfast_core::AutoCompaction;
 use holdfast_core::boundary::PastRevision;
-use holdfast_core::node::AutoCompaction;
 
 use crate::marks::Mark;
 use crate::plan::{MS, SECOND};

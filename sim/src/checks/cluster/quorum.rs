@@ -1,7 +1,7 @@
 //! Checks quorums with the membership that the leader had applied. Removed members and learners do not count.
 
+use holdfast_core::Status;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 
 use super::members::is_quorum;
 use super::{Checks, MemberStatus};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Input;
 use holdfast_core::request::{Alarm, Credentials, Request, Response};
-use holdfast_core::status::Status;
 
 use super::Checks;
 use crate::checks::history::matching::goes_through_log;

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::base::MemberId;
-use holdfast_core::command::{Command, CommandHeader};
-use holdfast_core::conf::ConfCommand;
+use holdfast_core::internal::command::{Command, CommandHeader};
+use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::seen::HistoryId;
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::raft::Payload;
 use holdfast_core::request::Request;
-use holdfast_core::seen::HistoryId;
-use holdfast_core::wal::EntryKind;
+use holdfast_core::storage::wal::EntryKind;
 use raft::eraftpb::{Message, MessageType};
 
 use super::commands::{change, model_command};

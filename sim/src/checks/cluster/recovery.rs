@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use holdfast_core::base::LogIndex;
-use holdfast_core::wal::frame::{Frame, RawFrame};
-use holdfast_core::wal::segment::SegmentHeader;
+use holdfast_core::storage::wal::frame::{Frame, RawFrame};
+use holdfast_core::storage::wal::segment::SegmentHeader;
 
 use crate::disk::SimDisk;
 use crate::plan::BLOCK_BYTES;

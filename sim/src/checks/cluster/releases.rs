@@ -1,7 +1,7 @@
 //! Checks that the state version rises only when every member supports it, and that it does then.
 
-use holdfast_core::command::Command;
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::state::STATE_VERSION;
 
 use super::Checks;
 use crate::marks::Mark;

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::Status;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{Effect, EtcdDifference, Input, Limits, Note};
-use holdfast_core::read::WRITE_WITHOUT_MEMORY;
+use holdfast_core::internal::read::WRITE_WITHOUT_MEMORY;
 use holdfast_core::request::{Concern, Credentials, RangeRequest, Request, Response};
-use holdfast_core::status::Status;
 
 use super::memory::may_wait_for_memory;
 use super::{Checks, Turn};

@@ -2,7 +2,7 @@
 //! after it. `history::reports` compares the first report of each with the model.
 
 use holdfast_core::boundary::{Effect, Note};
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::raft::Payload;
 
 use super::{Checks, Turn};
 use crate::checks::history::RepeatFilter;

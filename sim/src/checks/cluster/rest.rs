@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::checkpoint::files::{CheckpointFileKind, DIR as CHECKPOINTS, file_kind};
-use holdfast_core::state::State;
-use holdfast_core::wal::segment::DIR as LOG;
+use holdfast_core::internal::state::State;
+use holdfast_core::storage::checkpoint::files::{CheckpointFileKind, DIR as CHECKPOINTS, file_kind};
+use holdfast_core::storage::wal::segment::DIR as LOG;
 
 use super::Checks;
 use crate::plan::MemberPlan;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Input;
-use holdfast_core::command::{Command, RequestId};
+use holdfast_core::internal::command::{Command, RequestId};
+use holdfast_core::internal::state::State;
 use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::request::Request;
-use holdfast_core::state::State;
 use raft::eraftpb::MessageType;
 
 use super::Checks;

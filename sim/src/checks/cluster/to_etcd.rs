@@ -3,16 +3,16 @@
 //! The translated log is applied by etcd's rules, beside the original. Tests with real processes run etcd itself.
 
 use bytes::Bytes;
-use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::{LogIndex, Term};
-use holdfast_core::command::CommandHeader;
-use holdfast_core::conf::ConfCommand;
-use holdfast_core::ledger::Ledger;
-use holdfast_core::mvcc::Record;
-use holdfast_core::recover::Found;
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::to_etcd::{self, Conversion, Outcome, TranslatedEntry};
-use holdfast_core::wal::{Entry, EntryKind};
+use holdfast_core::internal::backup::{Backup, Restore};
+use holdfast_core::internal::command::CommandHeader;
+use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::mvcc::Record;
+use holdfast_core::internal::state::{STATE_VERSION, State};
+use holdfast_core::internal::to_etcd::{self, Conversion, Outcome, TranslatedEntry};
+use holdfast_core::storage::ledger::Ledger;
+use holdfast_core::storage::recover::Found;
+use holdfast_core::storage::wal::{Entry, EntryKind};
 
 use crate::checks::{Broken, broken};
 use crate::disk::SimDisk;

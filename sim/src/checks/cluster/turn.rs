@@ -1,10 +1,8 @@
 //! Passes the inputs and the results of each turn to the checks that follow a process from turn to turn.
 
-use holdfast_core::Node;
 use holdfast_core::base::Instant;
-use holdfast_core::boundary::Note;
-use holdfast_core::boundary::{Effect, Effects, Input};
-use holdfast_core::node::Gauges;
+use holdfast_core::boundary::{Effect, Effects, Input, Note};
+use holdfast_core::{Gauges, Node};
 use holdfast_incident::event::TimelineEntry;
 
 use super::{Checks, Witness};

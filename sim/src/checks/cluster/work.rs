@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::Effect;
+use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::work::{BYTES_PER_UNIT, TurnWork};
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::raft::Payload;
 use holdfast_core::request::{AuthResponse, Request, Response};
-use holdfast_core::status::Status;
-use holdfast_core::work::{BYTES_PER_UNIT, TurnWork};
+use holdfast_core::{Effect, Status};
 
 use super::memory::listed_bytes;
 use super::{Checks, RunObservations};

@@ -6,8 +6,8 @@
 
 use std::ops::RangeInclusive;
 
+use holdfast_core::Status;
 use holdfast_core::request::{AuthRequest, AuthResponse, Credentials, Request, Response};
-use holdfast_core::status::Status;
 
 use super::matching::LogPositions;
 use super::{AppliedLog, Checked};

@@ -1,9 +1,9 @@
 //! Compares the parts of a backup with the model.
 
-use holdfast_core::backup::{Backup, HistoryChunk, HistoryRequest};
+use holdfast_core::Status;
 use holdfast_core::base::KeyValue;
-use holdfast_core::mvcc::Record;
-use holdfast_core::status::Status;
+use holdfast_core::internal::backup::{Backup, HistoryChunk, HistoryRequest};
+use holdfast_core::internal::mvcc::Record;
 
 use crate::oracle::model::{Model, View};
 use crate::oracle::store::Change;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::command::Command;
-use holdfast_core::raft::Payload;
-use holdfast_core::state::ETCD_SINCE;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::state::ETCD_SINCE;
 
 use crate::history::{History, LogEntry, Moment, Op};
 use crate::oracle::model::ModelCommand;

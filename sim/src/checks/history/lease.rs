@@ -1,7 +1,7 @@
 //! Compares leases with the true time: none expires early, and each expires in the end.
 
 use holdfast_core::base::LeaseId;
-use holdfast_core::command::LeaseCheckpoint;
+use holdfast_core::internal::command::LeaseCheckpoint;
 use holdfast_core::request::{Request, Response};
 
 use super::matching::Matched;

@@ -1,8 +1,8 @@
 //! Finds the log entry of each write of a client, and checks that the log has no entry which no client requested.
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{AuthRequest, CompactRequest, LeaseGrantRequest, Request};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::{AppliedLog, Checked, auth};

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Header, Request, Response};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::matching::{LogPositions, is_overload};

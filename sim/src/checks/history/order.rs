@@ -4,9 +4,9 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{AuthRequest, Header, RangeRequest, Request, RequestOp, Response};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::backup::{backup_fits, history_fits, history_refusal};

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use holdfast_core::base::Revision;
 use holdfast_core::boundary::{EndedLease, EventKind};
-use holdfast_core::entry_report::{EntryReport, Subject};
+use holdfast_core::internal::entry_report::{EntryReport, Subject};
+use holdfast_core::internal::txn::Operations;
 use holdfast_core::request::{
     AuthRequest, AuthResponse, LeaseGrantRequest, PutRequest, Request, RequestOp, Response, ResponseOp,
     TxnRequest, TxnResponse,
 };
-use holdfast_core::txn::Operations;
 
 use super::AppliedLog;
 use crate::checks::Violation;

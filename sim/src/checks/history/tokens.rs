@@ -1,9 +1,9 @@
 //! Compares simple tokens with the true time: a member refuses a token whose TTL has passed since its last use there,
 //! and accepts one that it must still have.
 
+use holdfast_core::Status;
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::request::{Credentials, Request, Secret};
-use holdfast_core::status::Status;
 
 use super::AppliedLog;
 use crate::checks::Violation;

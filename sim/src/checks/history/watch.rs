@@ -6,11 +6,11 @@ mod watcher;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::{KeyRange, WatchId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::internal::watch::WATCHER_WITHOUT_MEMORY;
 use holdfast_core::request::{Credentials, RangeRequest, Request};
-use holdfast_core::status::Status;
-use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::progress::RunProgress;
 use super::tokens::{Refusal, check_refusal, has_lost_patience};

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{MemberId, WaiterId};
-use holdfast_core::boundary::Note;
-use holdfast_core::boundary::{Effect, Input};
+use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Request;
 use raft::eraftpb::Message;

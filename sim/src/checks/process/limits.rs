@@ -2,7 +2,7 @@
 
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Effect, Input};
-use holdfast_core::memory::Shares;
+use holdfast_core::internal::memory::Shares;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 

@@ -1,8 +1,8 @@
 //! Status agrees with the gauges, the size of the database follows the data, and a token names its user.
 
+use holdfast_core::Gauges;
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Effect, Input, PastSize};
-use holdfast_core::node::Gauges;
 use holdfast_core::request::{
     AuthRequest, AuthResponse, Concern, Credentials, Request, Response, StatusResponse,
 };

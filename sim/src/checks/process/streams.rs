@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::{Instant, StreamId};
 use holdfast_core::boundary::{Effect, Event, Eviction, Input, StreamOp, UNREAD_NS, WatchResponse};
-use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
+use holdfast_core::internal::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::{After, Before, Verdict, require};
 

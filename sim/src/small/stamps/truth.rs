@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use holdfast_core::base::{Key, LeaseId, Revision};
-use holdfast_core::changes::{
+use holdfast_core::internal::changes::{
     self, ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, Position, TimeInLog, TrailEntry,
 };
-use holdfast_core::stamp::{Author, Cause, Stamp, StampedClient};
-use holdfast_core::state::State;
+use holdfast_core::internal::stamp::{Author, Cause, Stamp, StampedClient};
+use holdfast_core::internal::state::State;
 use holdfast_core::{Request, Response};
 
 use super::Script;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
-use holdfast_core::members::derive_added_member_id;
+use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::request::{Member, Request, Response};
-use holdfast_core::status::Status;
 
 use super::Clients;
 use crate::checks::cluster::Checks;

@@ -1,11 +1,11 @@
 //! A client that leaks keys until NOSPACE, and the operator who brings the cluster back into service.
 
+use holdfast_core::Status;
 use holdfast_core::base::KeyRange;
+use holdfast_core::internal::state::State;
 use holdfast_core::request::{
     Alarm, CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
-use holdfast_core::state::State;
-use holdfast_core::status::Status;
 
 use super::Clients;
 use crate::checks::cluster::Checks;

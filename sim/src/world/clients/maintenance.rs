@@ -1,9 +1,9 @@
 //! Requests of operators that do not change the membership: downgrades, backups, and transfers of leadership.
 
-use holdfast_core::backup::HistoryRequest;
+use holdfast_core::Status;
+use holdfast_core::internal::backup::HistoryRequest;
+use holdfast_core::internal::state::DOWNGRADES_SINCE;
 use holdfast_core::request::{DowngradeAction, Request, Response};
-use holdfast_core::state::DOWNGRADES_SINCE;
-use holdfast_core::status::Status;
 
 use super::Clients;
 use crate::checks::cluster::Checks;

@@ -1,8 +1,8 @@
 //! What operators do to the files of a member that is down, at random or as a script requests. The member must start
 //! with everything that it has acknowledged, or refuse to start.
 
-use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
-use holdfast_core::wal::segment::DIR as LOG;
+use holdfast_core::storage::checkpoint::files::DIR as CHECKPOINTS;
+use holdfast_core::storage::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Accident, Action, MemberRef};
 
 use super::damage::may_damage;
@@ -85,7 +85,6 @@ fn change_files(disk: &mut SimDisk, accident: Accident, copy: Option<&SimDisk>) 
                 put(disk, &name, b"stray")?;
             }
         }
-        _ => unreachable!("the simulator supports all accidents of scenarios"),
     }
     disk.sync_dir(LOG);
     Ok(())

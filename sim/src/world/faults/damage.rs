@@ -1,9 +1,9 @@
 //! Damages the files of a member, at random or as a script requests.
 
 use bytes::Bytes;
-use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
-use holdfast_core::wal::frame::{HEADER_LEN, RawFrame};
-use holdfast_core::wal::segment::DIR as LOG;
+use holdfast_core::storage::checkpoint::files::DIR as CHECKPOINTS;
+use holdfast_core::storage::wal::frame::{HEADER_LEN, RawFrame};
+use holdfast_core::storage::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Action, Damage, DamageKind, MemberRef, Part};
 
 use super::accidents::mishandle_at_random;

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, Lsn, MemberId};
-use holdfast_core::boundary::Halt;
-use holdfast_core::boundary::{Effect, Note};
-use holdfast_core::command::{Action, Command};
-use holdfast_core::node::{AutoCompaction, IntegrityChecks};
+use holdfast_core::boundary::{Effect, Halt, Note};
+use holdfast_core::internal::command::{Action, Command};
+use holdfast_core::internal::stamp::Envelope;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Request, Response};
-use holdfast_core::stamp::Envelope;
-use holdfast_core::status::Status;
-use holdfast_core::wal::{LayoutConfig, RawFrame};
+use holdfast_core::storage::wal::{LayoutConfig, RawFrame};
+use holdfast_core::{AutoCompaction, IntegrityChecks, Status};
 use raft::eraftpb::{Message, MessageType};
 
 use super::Faults;

@@ -1,9 +1,10 @@
 //! How an operator makes a fork: with `--force-new-cluster`, or by restoring only some members.
 
+use holdfast_core::Instant;
 use holdfast_core::base::MemberId;
-use holdfast_core::driver::ReliableDisk;
+use holdfast_core::internal::driver::ReliableDisk;
 use holdfast_core::request::Member;
-use holdfast_core::{Instant, ledger};
+use holdfast_core::storage::ledger;
 use holdfast_scenarios::{Action, Down, MemberGroup, MemberRef};
 
 use super::{ForkStart, ForkedMember, TURN_NS};

@@ -4,12 +4,12 @@
 //! client reads the keys repeatedly instead of watching them.
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{
     Compare, CompareResult, CompareTarget, CompareUnion, LeaseGrantRequest, PutRequest, RangeRequest,
     Request, RequestOp, Response, TxnRequest,
 };
-use holdfast_core::status::Status;
 use holdfast_scenarios::HolderStep;
 
 use crate::plan::{MS, SECOND};

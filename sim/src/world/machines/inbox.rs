@@ -1,8 +1,8 @@
 //! When a node takes its turns, and which inputs it takes together.
 
 use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input};
+use holdfast_core::internal::work::BYTES_PER_UNIT;
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::work::BYTES_PER_UNIT;
 
 use super::journal::START_MS;
 use super::machine::Machine;

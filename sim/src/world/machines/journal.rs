@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::boundary::PastRevision;
-use holdfast_core::past::{Clocks, Noted, Past};
+use holdfast_core::internal::past::{Clocks, Noted, Past};
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::Machines;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, MemberId};
 use holdfast_core::boundary::PastSize;
-use holdfast_core::wal::Watermark;
+use holdfast_core::storage::wal::Watermark;
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 
 use super::journal::Journal;

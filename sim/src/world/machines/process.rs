@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::Node;
 use holdfast_core::base::{Instant, MemberId};
 use holdfast_core::boundary::{Effects, Input};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::node::Node;
+use holdfast_core::internal::cluster_version::ClusterVersion;
 
 use super::inbox::Inbox;
 use super::responses::RenewalStream;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use holdfast_core::base::WaiterId;
-use holdfast_core::lease::STREAM_RENEWALS_MAX;
+use holdfast_core::internal::lease::STREAM_RENEWALS_MAX;
 use holdfast_core::request::Request;
 
 use super::Machines;

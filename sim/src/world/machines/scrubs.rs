@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::Input;
-use holdfast_core::checkpoint::Scrub;
-use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::checkpoint::Scrub;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
 
 use super::Machines;
 use super::machine::Machine;

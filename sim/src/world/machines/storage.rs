@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use holdfast_core::base::Lsn;
 use holdfast_core::boundary::{CheckpointStep, Input};
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::wal::{Layout, Watermark};
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::disk::DiskOp;
+use holdfast_core::storage::wal::{Layout, Watermark};
 
 use super::Machines;
 use super::scrubs::Scrubbing;

@@ -5,8 +5,7 @@ use std::mem::{Discriminant, discriminant};
 
 use bytes::Bytes;
 use holdfast_core::base::LeaseId;
-use holdfast_core::status::Status;
-use holdfast_core::{Request, Response};
+use holdfast_core::{Request, Response, Status};
 use holdfast_scenarios::{Action, Expect, ExpectedResponse, RequestOutcome, is_unknown};
 use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::history::Op;

@@ -1,7 +1,7 @@
 //! Candidates for shrinking with simpler settings: fewer members, no message losses, short delays, default limits.
 
 use holdfast_core::boundary::Limits;
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When};
 use holdfast_sim::disk::DiskFaults;
 use holdfast_sim::plan::{Plan, SECOND};

@@ -1,9 +1,9 @@
 //! A slow reference for the checks, by brute force: it tries every order of a small history as it is, and checks time,
 //! watches and local reads when an order is complete. It has no bounds, no memory of failed states and no heuristics.
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 use holdfast_sim::blackbox::brief::Formatting;
 use holdfast_sim::blackbox::history::{Call, ClientHistory, StreamMessage, Time};

@@ -1,9 +1,9 @@
 //! What a cluster without faults owes to its clients: `checks/history/calm.rs`, `checks/history/lease_elections.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex};
-use holdfast_core::command::LeaseCheckpoint;
+use holdfast_core::internal::command::LeaseCheckpoint;
 use holdfast_core::request::Request;
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::workload::greedy::LEASES;

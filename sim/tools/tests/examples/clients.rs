@@ -1,8 +1,8 @@
 //! What clients see without the log: `blackbox/constraints.rs`, `blackbox/response.rs`, `blackbox/steps.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{Request, RequestOp, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;

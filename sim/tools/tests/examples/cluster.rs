@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_core::backup::Backup;
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term, WatchId};
 use holdfast_core::boundary::{Event, StreamOp, WatchCreate, WatchResponse};
-use holdfast_core::command::RequestId;
-use holdfast_core::lease::LeaseRecord;
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::command::RequestId;
+use holdfast_core::internal::lease::LeaseRecord;
+use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{
     AuthRequest, Credentials, Header, LeaseGrantRequest, Request, Response, Secret, StatusResponse,
 };
-use holdfast_core::status::Status;
 use holdfast_sim::checks::history::auth::refusal_at;
 use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::history::{

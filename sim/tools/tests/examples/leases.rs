@@ -1,9 +1,9 @@
 //! The time at which leases end, and their remaining TTLs: `checks/history/lease.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
-use holdfast_core::command::LeaseCheckpoint;
+use holdfast_core::internal::command::LeaseCheckpoint;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;

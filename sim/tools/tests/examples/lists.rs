@@ -1,10 +1,10 @@
 //! Backups, and the keys and TTLs of leases: `checks/history/order.rs`.
 
-use holdfast_core::auth::AuthBackup;
-use holdfast_core::backup::Backup;
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
+use holdfast_core::internal::auth::AuthBackup;
+use holdfast_core::internal::backup::Backup;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;

@@ -1,8 +1,8 @@
 //! Membership changes and leadership transfers: `checks/history/members.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Request, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::members::Change;
 use holdfast_sim::oracle::model::ModelCommand;
 

@@ -1,8 +1,8 @@
 //! Real time, and the contents of reads: `checks/history/order.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{LeaseGrantRequest, RangeRequest, Request, RequestOp, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::auth::EntryUser;
 use holdfast_sim::oracle::model::ModelCommand;
 

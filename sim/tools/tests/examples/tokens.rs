@@ -1,7 +1,7 @@
 //! How long simple tokens last: `checks/history/tokens.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::request::Credentials;
-use holdfast_core::status::Status;
 use holdfast_sim::history::SkippedEntries;
 
 use super::cluster::ModelCluster;

@@ -1,7 +1,7 @@
 //! Users and permissions: `checks/history/auth.rs`, and their part of `checks/history/order.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::request::{AuthRequest, Credentials, Request, Secret};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::auth::EntryUser;
 use holdfast_sim::oracle::model::ModelCommand;
 

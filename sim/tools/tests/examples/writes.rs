@@ -1,8 +1,8 @@
 //! Writes and their log entries: `checks/history/matching.rs`,  `checks/history.rs`.
 
+use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::{PutRequest, Request, RequestOp, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;

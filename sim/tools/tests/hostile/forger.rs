@@ -3,15 +3,14 @@
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::command::{Action, AuthChange, Command, CommandHeader, RequestId};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::node::Gauges;
+use holdfast_core::internal::command::{Action, AuthChange, Command, CommandHeader, RequestId};
+use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::snapshot::StateEncoder;
+use holdfast_core::internal::state::State;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
 use holdfast_core::request::{Member, PutRequest, Secret, UserIdentity};
-use holdfast_core::snapshot::StateEncoder;
-use holdfast_core::state::State;
-use holdfast_core::status::Status;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
+use holdfast_core::{Gauges, Status};
 use holdfast_sim::rng::Rng;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 

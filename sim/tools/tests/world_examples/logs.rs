@@ -3,9 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{LogIndex, Lsn, MemberId, Term};
 use holdfast_core::boundary::Effect;
-use holdfast_core::command::{Action, Command, CommandHeader};
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
+use holdfast_core::internal::command::{Action, Command, CommandHeader};
+use holdfast_core::internal::state::STATE_VERSION;
+use holdfast_core::storage::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
 use holdfast_sim::world::World;
 
 use super::{WorldExample, follower, last_index, leader, refused, valid};

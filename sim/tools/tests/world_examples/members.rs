@@ -1,12 +1,10 @@
 //! The membership, and members that stop.
 
-use holdfast_core::base::LogIndex;
-use holdfast_core::base::MemberId;
-use holdfast_core::boundary::Halt;
-use holdfast_core::boundary::Note;
-use holdfast_core::command::RequestId;
+use holdfast_core::Status;
+use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::boundary::{Halt, Note};
+use holdfast_core::internal::command::RequestId;
 use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
-use holdfast_core::status::Status;
 use holdfast_core::verdict::{Grounds, Reason, Remedy};
 use holdfast_sim::checks::cluster::members::MemberConfig;
 use holdfast_sim::history::RecordedResponse;

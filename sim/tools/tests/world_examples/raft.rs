@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::{CheckpointStep, Effect};
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::wal::EntryKind;
+use holdfast_core::storage::wal::EntryKind;
 use holdfast_sim::history::{Digest, Moment};
 use holdfast_sim::world::World;
 use raft::eraftpb::{Message, MessageType};

@@ -1,14 +1,14 @@
 //! Work, refusals, downgrades, scrubs and the takeover from etcd.
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::base::KeyValue;
-use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::command::Command;
-use holdfast_core::raft::Payload;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::command::Command;
+use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::work::TurnWork;
 use holdfast_core::request::{DowngradeAction, Header, PutRequest, RangeResponse, Request, Response};
-use holdfast_core::status::Status;
-use holdfast_core::work::TurnWork;
+use holdfast_core::storage::checkpoint::files::checkpoint_file;
 use holdfast_scenarios::Damage;
 use holdfast_sim::checks::cluster::damage::check_scrub;
 use holdfast_sim::checks::history::AppliedLog;

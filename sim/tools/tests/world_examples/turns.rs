@@ -1,9 +1,9 @@
 //! What the checks follow from turn to turn: waiting requests, deadlines of leases, and what is left over.
 
+use holdfast_core::Status;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
 use holdfast_core::request::{Credentials, LeaseGrantRequest, RangeRequest, Request, Response};
-use holdfast_core::status::Status;
 use holdfast_sim::checks::cluster::leftovers::LEFTOVER_NS_MAX;
 use holdfast_sim::checks::cluster::liveness::check_first_election;
 use holdfast_sim::plan::SECOND;

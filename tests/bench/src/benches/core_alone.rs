@@ -1,13 +1,12 @@
 //! Measures the core of a single member in this process. Every write to its disk is reported as durable in the next
 //! turn.
 
-use holdfast_core::Options;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Node, Start};
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::{Credentials, PutRequest, Request};
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
+use holdfast_core::{Boot, Node, Options, Start};
 use holdfast_member::config::{FlagContext, StartAction, parse};
 use holdfast_member::member::boot::node_config;
 

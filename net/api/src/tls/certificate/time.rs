@@ -13,7 +13,6 @@ const GENERALIZED_TIME: u8 = 0x18;
 
 /// A time in seconds since 1970, negative before. It is displayed as in RFC 3339.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Time(pub i64);
 
 impl Time {

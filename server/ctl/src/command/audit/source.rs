@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::{TrailRequest, TrailResponse};
 use holdfast_client::{CallError, Client, Config, ConnectError, LoginMethod};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use holdfast_incident::words::printable;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;

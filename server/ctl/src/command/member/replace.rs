@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::replacement::{self, Replacement, WrongFiles};
 use holdfast_client::{CallError, Client};
-use holdfast_core::status::Status as Refusal;
+use holdfast_core::Status as Refusal;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 

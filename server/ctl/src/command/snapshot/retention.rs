@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use holdfast_api::go::system::error_text;
 use holdfast_archive::fingerprint::{Fingerprint, Succession};
 use holdfast_archive::objects::Visit;
-use holdfast_core::backup::Backup;
+use holdfast_core::internal::backup::Backup;
 use holdfast_etcd_files::backup::{CheckError, read_checked};
 
 use super::backup_directory::{BackupDirectory, BackupName};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
-use holdfast_core::auth::{AuthBackup, PermissionKind};
+use holdfast_core::internal::auth::{AuthBackup, PermissionKind};
 
 use super::running::Running;
 

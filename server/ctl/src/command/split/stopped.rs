@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use holdfast_api::proto::holdfast::v1::stamp::Lack;
 use holdfast_api::proto::holdfast::v1::{Author, Stamp, author};
 use holdfast_core::base::{KeyRange, KeyValue, Revision};
-use holdfast_core::changes::{NoStamp, stamp_of};
-use holdfast_core::stamp::Cause;
-use holdfast_core::state::State;
-use holdfast_core::wal::Identity;
+use holdfast_core::internal::changes::{NoStamp, stamp_of};
+use holdfast_core::internal::stamp::Cause;
+use holdfast_core::internal::state::State;
+use holdfast_core::storage::wal::Identity;
 use holdfast_incident::Timeline;
 
 use super::log::SideChange;

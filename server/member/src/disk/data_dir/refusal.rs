@@ -11,7 +11,6 @@ use crate::logs::manual::{COPIED_FILES, MISSING_DIRECTORY, MOVE_FROM_ETCD};
 
 /// Why a data directory cannot be used. Each text is one line for the operator.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum DirectoryRefusal {
     #[error(
         "{} contains data of etcd ({} was found) and is not changed; to convert it, start with --from-etcd; for \

@@ -14,8 +14,8 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use holdfast_core::recover::is_own_file;
-use holdfast_core::{checkpoint, wal};
+use holdfast_core::storage::recover::is_own_file;
+use holdfast_core::storage::{checkpoint, wal};
 
 use super::{DirectoryRefusal, MEMBER, create_private, names, segments};
 use crate::journal::SIZE_FILE;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::checkpoint;
+use holdfast_core::storage::checkpoint;
 use thiserror::Error;
 
 use super::{DataDir, DirectoryRefusal, REMOVED, create_private, names};

@@ -5,9 +5,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use holdfast_core::checkpoint;
-use holdfast_core::recover::is_own_file;
-use holdfast_core::wal::watermark;
+use holdfast_core::storage::checkpoint;
+use holdfast_core::storage::recover::is_own_file;
+use holdfast_core::storage::wal::watermark;
 use holdfast_net::from_etcd;
 
 use super::owner::{self, Owner};

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_core::base::LogIndex;
-use holdfast_core::checkpoint::{CheckpointDecoder, CheckpointRecord, Fault};
-use holdfast_core::snapshot::{Decoded, StateDecoder};
-use holdfast_core::state::{STATE_IS_NEWER, STATE_VERSION, State};
-use holdfast_core::wal::Identity;
+use holdfast_core::internal::snapshot::{Decoded, StateDecoder};
+use holdfast_core::internal::state::{STATE_IS_NEWER, STATE_VERSION, State};
+use holdfast_core::storage::checkpoint::{CheckpointDecoder, CheckpointRecord, Fault};
+use holdfast_core::storage::wal::Identity;
 
 use super::files::DamagedFile;
 use super::{FileFault, RescueDamage, RescueError};

@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use holdfast_core::base::LogIndex;
-use holdfast_core::checkpoint::files as checkpoint_files;
-use holdfast_core::disk::BLOCK_LEN;
-use holdfast_core::wal::{self, FileKind, LayoutConfig};
+use holdfast_core::storage::checkpoint::files as checkpoint_files;
+use holdfast_core::storage::disk::BLOCK_LEN;
+use holdfast_core::storage::wal::{self, FileKind, LayoutConfig};
 
 use super::{FileFault, RescueDamage, RescueError};
 
 /// The directories of a member that is not running.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StoppedMember {
     /// `DIR/member`.
     pub directory: PathBuf,

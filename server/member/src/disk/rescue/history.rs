@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use holdfast_core::apply::Applier;
 use holdfast_core::base::{LogIndex, MemberId};
-use holdfast_core::raft::Committed;
-use holdfast_core::state::{STATE_VERSION, State};
-use holdfast_core::txn::complete_deletion;
-use holdfast_core::wal::{Entry, Frame, Identity};
+use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::raft::Committed;
+use holdfast_core::internal::state::{STATE_VERSION, State};
+use holdfast_core::internal::txn::complete_deletion;
+use holdfast_core::storage::wal::{Entry, Frame, Identity};
 
 use super::{FileFault, RescueDamage, RescueError, RescueReport};
 

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use holdfast_core::base::Lsn;
-use holdfast_core::disk::{BLOCK_LEN, is_zero, round_up};
-use holdfast_core::recover::EarlierRuns;
-use holdfast_core::wal::segment::segment_file;
-use holdfast_core::wal::{HeaderError, RawFrame, SegmentHeader, seal, watermark};
+use holdfast_core::storage::disk::{BLOCK_LEN, is_zero, round_up};
+use holdfast_core::storage::recover::EarlierRuns;
+use holdfast_core::storage::wal::segment::segment_file;
+use holdfast_core::storage::wal::{HeaderError, RawFrame, SegmentHeader, seal, watermark};
 
 use super::checkpoint::check_identity;
 use super::files::{DamagedFile, Files};

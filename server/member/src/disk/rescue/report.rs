@@ -4,11 +4,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::base::{LogIndex, Lsn};
-use holdfast_core::checkpoint::Fault;
+use holdfast_core::storage::checkpoint::Fault;
 
 /// The extent of rescued data.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RescueReport {
     /// Checkpoints first, then the log in its order. Not empty if anything is lost.
     pub damage: Vec<RescueDamage>,
@@ -29,7 +28,6 @@ pub struct RescueReport {
 
 /// A file that is damaged or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RescueDamage {
     pub path: PathBuf,
     pub cause: FileFault,
@@ -37,7 +35,6 @@ pub struct RescueDamage {
 
 /// What is wrong with a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FileFault {
     #[error("{0}")]
     Checkpoint(Fault),

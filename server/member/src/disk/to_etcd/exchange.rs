@@ -12,9 +12,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
 
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::recover::is_own_file;
-use holdfast_core::wal::segment::DIR as LOG;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::storage::recover::is_own_file;
+use holdfast_core::storage::wal::segment::DIR as LOG;
 use holdfast_net::from_etcd::write::FIRST_SEGMENT;
 
 use crate::disk::data_dir::{

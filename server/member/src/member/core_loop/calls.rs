@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{Input, StreamOp};
-use holdfast_core::clients::Requester;
-use holdfast_core::quotas::GroupUse;
+use holdfast_core::internal::clients::Requester;
+use holdfast_core::internal::quotas::GroupUse;
 use holdfast_core::{Credentials, Request, Response, Status};
 use holdfast_net::core_handle::{Call, CoreHandle, Inbound, Origin, Reply, ReplyBatch};
 

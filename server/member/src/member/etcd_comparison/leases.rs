@@ -4,7 +4,7 @@
 //! leases.
 
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
-use holdfast_core::lease::LeaseRecord;
+use holdfast_core::internal::lease::LeaseRecord;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::from_etcd::{EtcdConnection, EtcdPeers};
 

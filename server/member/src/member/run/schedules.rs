@@ -10,8 +10,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::request::{PutRequest, RangeRequest, Request, Response};
-use holdfast_core::status::Status;
 use rustix::io::Errno;
 use shuttle::future::{JoinHandle, block_on, spawn, spawn_local, yield_now};
 use shuttle::rand::{Rng, thread_rng};

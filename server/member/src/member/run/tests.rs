@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_core::Status;
 use holdfast_core::boundary::{StreamOp, WatchCreate};
 use holdfast_core::request::{Credentials, PutRequest, RangeRequest, Request, Response};
-use holdfast_core::status::Status;
 use rustix::io::Errno;
 
 use super::*;

@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use holdfast_core::base::ClusterId;
-use holdfast_core::node::Remains;
+use holdfast_core::internal::Remains;
+use holdfast_core::storage::wal::Identity;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, WaitingHost};
 use thiserror::Error;
 use tokio::time::sleep;

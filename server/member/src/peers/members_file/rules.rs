@@ -6,11 +6,11 @@
 use std::fmt;
 
 use holdfast_core::base::MemberId;
+use holdfast_core::internal::HostReport;
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::introduction::Introduction;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::HostReport;
 use holdfast_core::request::{Member, Request};
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
 use thiserror::Error;
 

@@ -1,8 +1,9 @@
+use holdfast_core::Start;
 use holdfast_core::base::{ClusterId, MemberId};
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Remains, Start};
+use holdfast_core::internal::Remains;
+use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::request::Member;
-use holdfast_core::wal::Identity;
+use holdfast_core::storage::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
 
 use super::damaged::{ForeignData, Standing, standing};

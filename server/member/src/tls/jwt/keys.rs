@@ -16,7 +16,6 @@ const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 
 /// Why a file has no key for the chosen method.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyError {
     #[error(transparent)]
     File(holdfast_api::tls::TlsSetupError),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_core::request::{Request, Response};
+use holdfast_core::storage::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_net::peer::Block;
 use holdfast_scenarios::{
     Action, Cluster, DamageKind, Down, MemberGroup, Part, RequestOutcome, ScenarioStep, StepRequest, links,

@@ -1,9 +1,9 @@
 use std::io::Cursor;
 
-use holdfast_core::backup::Backup;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term};
-use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::mvcc::Record;
+use holdfast_core::internal::backup::Backup;
+use holdfast_core::internal::cluster_version::ClusterVersion;
+use holdfast_core::internal::mvcc::Record;
 use holdfast_core::request::Member;
 use sha2::{Digest as _, Sha256};
 
