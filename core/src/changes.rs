@@ -38,8 +38,8 @@ pub enum ChangesQuery {
     },
     /// The times of revisions, for root.
     Times(Vec<Revision>),
-    /// The last revision at or before a time, for any user. If the log does not reach that time yet, the leader is asked
-    /// to log its clock, and the client asks again.
+    /// The last revision at or before a time, for any user. If the log does not reach that time yet, the leader is
+    /// asked to log its clock, and the client asks again.
     RevisionAt { unix_ms: i64 },
     /// The entries of the trail after a position, or its first ones, for root.
     Trail { after: Option<(TrailId, Position)> },

@@ -1,4 +1,5 @@
-//! Connects the ports to the account of clients (`holdfast_core::internal::clients`): asks it, and does what it answers.
+//! Connects the ports to the account of clients (`holdfast_core::internal::clients`): asks it, and does what it
+//! answers.
 //!
 //! All threads that serve connections share the account under one lock. A call takes it about eight times.
 

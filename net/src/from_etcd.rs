@@ -2,7 +2,8 @@
 //!
 //! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So
 //! `dial` receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have
-//! requests of their own. The node sees only its usual messages, within the limits of `holdfast_core::internal::etcd_peer`.
+//! requests of their own. The node sees only its usual messages, within the limits of
+//! `holdfast_core::internal::etcd_peer`.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
 

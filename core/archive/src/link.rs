@@ -1,6 +1,7 @@
 //! The format of links.
 //!
-//! Shape: `MAGIC`, the byte `FORMAT`, `LinkContents` as protobuf, and the SHA-256 of the link's name and of these bytes.
+//! Shape: `MAGIC`, the byte `FORMAT`, `LinkContents` as protobuf, and the SHA-256 of the link's name and of these
+//! bytes.
 
 use std::fmt;
 

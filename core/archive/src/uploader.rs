@@ -1,8 +1,9 @@
 //! The uploader, as a step function.
 //!
-//! Each connection to a member begins with an `ArchiveOpening`, which finds out whether the cluster continues the newest
-//! generation. A `LinkWriter` then appends links until the connection ends. If another uploader has written a link first,
-//! this one stands by until the other falls silent. It has no state of its own that would have to outlast a crash.
+//! Each connection to a member begins with an `ArchiveOpening`, which finds out whether the cluster continues the
+//! newest generation. A `LinkWriter` then appends links until the connection ends. If another uploader has written a
+//! link first, this one stands by until the other falls silent. It has no state of its own that would have to outlast a
+//! crash.
 
 mod bases;
 mod boundary;

@@ -1,4 +1,5 @@
-//! The cost of the responses that are copied from the state in one step: leases, members, users, stamps, and parts of backups.
+//! The cost of the responses that are copied from the state in one step: leases, members, users, stamps, and parts of
+//! backups.
 //!
 //! One of them may exceed the work of a turn. Its cost ends that turn, so that many of them cannot add up.
 

@@ -1,4 +1,5 @@
-//! The memory limit of a member, and the settings that follow from it. `holdfast_core::internal::memory` has the shares.
+//! The memory limit of a member, and the settings that follow from it. `holdfast_core::internal::memory` has the
+//! shares.
 
 use holdfast_core::boundary::Limits;
 use holdfast_core::internal::memory::Shares;

@@ -2,8 +2,8 @@
 //! clients cannot displace those about elections.
 //!
 //! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
-//! `timeline states` has, by the name of a state (`TimelineEvent::state`), the last dropped row's key with the entry that set
-//! it.
+//! `timeline states` has, by the name of a state (`TimelineEvent::state`), the last dropped row's key with the entry
+//! that set it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
