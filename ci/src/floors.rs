@@ -10,20 +10,9 @@ const FOLDERS: &[(&str, Floors)] =
     &[("core/src/", CORE), ("server/member/src/", MEMBER), ("server/ctl/src/", CTL)];
 
 const CORE: Floors = &[
-    &[
-        "base",
-        "byte_queue",
-        "codec",
-        "disk",
-        "encoded",
-        "footprint",
-        "holdings",
-        "memory",
-        "quotas",
-        "status",
-        "url",
-        "work",
-    ],
+    &["codec"],
+    &["encoded"],
+    &["base", "byte_queue", "disk", "footprint", "holdings", "memory", "quotas", "status", "url", "work"],
     &["cluster_version", "keyset", "sizes", "stamp", "wal"],
     &["auth", "checkpoint", "lease", "members", "mvcc", "raft", "seen"],
     &["ledger", "state"],

@@ -38,7 +38,7 @@ use serde::{Deserialize, Serialize};
 pub use self::halt::Halt;
 pub use self::limits::Limits;
 pub use self::note::{EndedLease, IntegrityCheck, Note};
-pub use self::stream::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
+pub use self::stream::{EventKind, StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use crate::base::{Instant, LogIndex, Lsn, MemberId, StreamId, WaiterId};
 pub use crate::checkpoint::CheckpointStep;
 use crate::encoded;

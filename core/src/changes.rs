@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::Principal;
 use crate::base::{Key, KeyRange, Revision};
-use crate::encoded;
+use crate::codec::{DecodeError, Decoder};
+use crate::encoded::{self, Encoded, bytes_of};
 use crate::seen::HistoryId;
 use crate::stamp::{AdminChange, Author, Beginning, Stamp, Stamps, UnknownTime};
 use crate::state::{STAMPS_SINCE, State};
@@ -320,6 +321,22 @@ pub fn trail(state: &State, mut position: Position) -> Vec<(TrailEntry, Position
         page.push((entry, position));
     }
     page
+}
+
+impl Encoded for Vec<(Bytes, Revision)> {
+    fn to_bytes(&self) -> Bytes {
+        bytes_of(|e| {
+            e.list_len(self.len());
+            for (key, revision) in self {
+                e.bytes(key).i64(revision.0);
+            }
+        })
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut d = Decoder(bytes);
+        (0..d.list_len()?).map(|_| Ok((d.bytes()?, Revision(d.i64()?)))).collect()
+    }
 }
 
 #[cfg(test)]

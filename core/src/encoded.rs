@@ -1,14 +1,10 @@
 //! Lets serde store a field as bytes, with `#[serde(with = "encoded")]`. Recordings keep inputs in this way.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serializer};
 
-use crate::base::Revision;
 use crate::codec::{DecodeError, Decoder, Encoder};
-use crate::quotas::QuotaRules;
 
 /// A value with an encoding of its own. Decoding never panics, and limits its recursion.
 pub trait Encoded: Sized {
@@ -56,32 +52,5 @@ impl<T: Encoded> Encoded for Option<T> {
             return Ok(None);
         }
         T::from_bytes(Decoder(bytes).bytes()?).map(Some)
-    }
-}
-
-impl Encoded for Vec<(Bytes, Revision)> {
-    fn to_bytes(&self) -> Bytes {
-        bytes_of(|e| {
-            e.list_len(self.len());
-            for (key, revision) in self {
-                e.bytes(key).i64(revision.0);
-            }
-        })
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut d = Decoder(bytes);
-        (0..d.list_len()?).map(|_| Ok((d.bytes()?, Revision(d.i64()?)))).collect()
-    }
-}
-
-impl Encoded for Arc<QuotaRules> {
-    fn to_bytes(&self) -> Bytes {
-        self.to_string().into()
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        let rules = str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok());
-        rules.map(Arc::new).ok_or(DecodeError("a rule for a prefix is invalid"))
     }
 }

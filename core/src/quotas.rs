@@ -13,6 +13,12 @@
 mod text;
 
 use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::codec::DecodeError;
+use crate::encoded::Encoded;
 
 pub use text::RuleError;
 
@@ -153,6 +159,17 @@ impl GroupUse {
 impl fmt::Display for GroupUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.prefix.escape_ascii().fmt(f)
+    }
+}
+
+impl Encoded for Arc<QuotaRules> {
+    fn to_bytes(&self) -> Bytes {
+        self.to_string().into()
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        let rules = str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok());
+        rules.map(Arc::new).ok_or(DecodeError("a rule for a prefix is invalid"))
     }
 }
 

@@ -30,7 +30,7 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::base::{Instant, Revision, StreamId, Term, WatchId};
-use crate::boundary::{Event, StreamOp, WatchResponse};
+use crate::boundary::{StreamOp, WatchEvent, WatchResponse};
 use crate::mvcc::Mvcc;
 use crate::sizes::Sizes;
 use groups::{BatchLimits, Delivery, GroupKey, Groups};
@@ -345,7 +345,7 @@ impl WatchHub {
     fn batch_limits(&self, revisions_max: u32, others: &Groups) -> BatchLimits {
         let total_bytes_max =
             self.config.credit_bytes.saturating_mul(self.sizes.collected_credits_max.into());
-        let total_events_max = COLLECTED_EVENTS_MIN.max(total_bytes_max / size_of::<Event>() as u64);
+        let total_events_max = COLLECTED_EVENTS_MIN.max(total_bytes_max / size_of::<WatchEvent>() as u64);
         let events_max = if self.memory.is_short() { self.sizes.revision_events_max } else { u32::MAX };
         let bytes_max = self.sizes.batch_bytes_max.into();
         let allocated_bytes_max = self.memory.collectable_bytes(others.allocated_bytes());
@@ -422,7 +422,7 @@ impl Watcher {
         next
     }
 
-    fn response(&self, revision: Revision, term: Term, events: Arc<Vec<Event>>) -> WatchResponse {
+    fn response(&self, revision: Revision, term: Term, events: Arc<Vec<WatchEvent>>) -> WatchResponse {
         WatchResponse {
             revision: revision.0,
             raft_term: term.0,

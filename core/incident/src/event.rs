@@ -18,11 +18,11 @@ pub struct TimelineEntry {
     /// Milliseconds since 1970. A member records the time of its own clock, which an `Incident` corrects.
     pub at_ms: i64,
     #[serde(flatten)]
-    pub event: TimelineEvent,
+    pub event: Event,
 }
 
 impl TimelineEntry {
-    pub fn new(at_ms: i64, event: TimelineEvent) -> TimelineEntry {
+    pub fn new(at_ms: i64, event: Event) -> TimelineEntry {
         TimelineEntry { at_ms, event }
     }
 
@@ -40,22 +40,23 @@ impl TimelineEntry {
     pub(crate) fn is_plausible(&self) -> bool {
         let is_time = |ms: &i64| (-TIME_MS_MAX..TIME_MS_MAX).contains(ms);
         let has_times = match &self.event {
-            TimelineEvent::Started(run) => {
+            Event::Started(run) => {
                 [run.heartbeat_ms, run.election_ms].iter().all(|ms| (1..TIME_MS_MAX >> 8).contains(ms))
             }
-            TimelineEvent::Silent { ms, .. }
-            | TimelineEvent::Heard { ms, .. }
-            | TimelineEvent::DiskStalled { ms }
-            | TimelineEvent::DiskRecovered { ms }
-            | TimelineEvent::Paused { ms }
-            | TimelineEvent::Busy { ms }
-            | TimelineEvent::ClockStepped { ms } => is_time(ms),
-            TimelineEvent::SlowLink { ms, round_trip_ms, .. }
-            | TimelineEvent::SlowLinkEnded { ms, round_trip_ms, .. } => is_time(ms) && is_time(round_trip_ms),
-            TimelineEvent::Renewals(seen) => {
+            Event::Silent { ms, .. }
+            | Event::Heard { ms, .. }
+            | Event::DiskStalled { ms }
+            | Event::DiskRecovered { ms }
+            | Event::Paused { ms }
+            | Event::Busy { ms }
+            | Event::ClockStepped { ms } => is_time(ms),
+            Event::SlowLink { ms, round_trip_ms, .. } | Event::SlowLinkEnded { ms, round_trip_ms, .. } => {
+                is_time(ms) && is_time(round_trip_ms)
+            }
+            Event::Renewals(seen) => {
                 [seen.confirmed_ago_ms, seen.tried_ago_ms, seen.interval_ms].iter().flatten().all(is_time)
             }
-            TimelineEvent::LeaseEnded(end) => {
+            Event::LeaseEnded(end) => {
                 (0..TIME_MS_MAX / 1000).contains(&end.ttl_s)
                     && end.forwarded.iter().all(|(_, ago_ms)| is_time(ago_ms))
             }
@@ -71,7 +72,7 @@ pub(crate) const TIME_MS_MAX: i64 = 1 << 45;
 /// A field `ms` is how long the state has lasted at the time of the entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-pub enum TimelineEvent {
+pub enum Event {
     Started(Box<Run>),
     /// The last entry of a run, unless the process is killed. `failure`: `None` for a shutdown.
     Stopped {
@@ -195,12 +196,13 @@ pub enum TimelineEvent {
     LeaseEnded(LeaseEnd),
 }
 
-impl TimelineEvent {
+impl Event {
     /// The lease that the event is about. Clients can cause any number of such events, so they have their own limit.
     pub fn lease(&self) -> Option<i64> {
         match self {
-            TimelineEvent::Renewals(Renewals { lease, .. })
-            | TimelineEvent::LeaseEnded(LeaseEnd { lease, .. }) => Some(*lease),
+            Event::Renewals(Renewals { lease, .. }) | Event::LeaseEnded(LeaseEnd { lease, .. }) => {
+                Some(*lease)
+            }
             _ => None,
         }
     }
@@ -209,20 +211,16 @@ impl TimelineEvent {
     /// each name is kept, because later entries cannot be understood without it.
     pub fn state(&self) -> Option<String> {
         match self {
-            TimelineEvent::Started(_) => Some("run".to_owned()),
-            TimelineEvent::Stopped { .. } => Some("end of run".to_owned()),
-            TimelineEvent::Members { .. } => Some("members".to_owned()),
-            TimelineEvent::Leader { .. } => Some("leader".to_owned()),
-            TimelineEvent::Silent { member, .. } | TimelineEvent::Heard { member, .. } => {
-                Some(format!("hears {member:x}"))
-            }
-            TimelineEvent::SlowLink { member, .. } | TimelineEvent::SlowLinkEnded { member, .. } => {
+            Event::Started(_) => Some("run".to_owned()),
+            Event::Stopped { .. } => Some("end of run".to_owned()),
+            Event::Members { .. } => Some("members".to_owned()),
+            Event::Leader { .. } => Some("leader".to_owned()),
+            Event::Silent { member, .. } | Event::Heard { member, .. } => Some(format!("hears {member:x}")),
+            Event::SlowLink { member, .. } | Event::SlowLinkEnded { member, .. } => {
                 Some(format!("link {member:x}"))
             }
-            TimelineEvent::DiskStalled { .. } | TimelineEvent::DiskRecovered { .. } => {
-                Some("disk".to_owned())
-            }
-            TimelineEvent::Dropped { of_leases } => Some(format!("dropped {of_leases}")),
+            Event::DiskStalled { .. } | Event::DiskRecovered { .. } => Some("disk".to_owned()),
+            Event::Dropped { of_leases } => Some(format!("dropped {of_leases}")),
             _ => None,
         }
     }
@@ -251,7 +249,7 @@ pub struct Run {
     pub founds_cluster: Option<bool>,
 }
 
-/// Whether the reason of `TimelineEvent::Disconnected` names a certificate.
+/// Whether the reason of `Event::Disconnected` names a certificate.
 pub(crate) fn is_about_certificate(why: &str) -> bool {
     why.to_ascii_lowercase().contains("certificate")
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::event::{Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, TimelineEntry};
 use crate::incident::{Incident, Timeline};
 
 /// A start that has removed all other members.
@@ -43,9 +43,9 @@ fn runs_on(timeline: &Timeline, at_ms: i64) -> bool {
         entry.at_ms > at_ms
             && matches!(
                 entry.event,
-                TimelineEvent::Leader { leader: Some(_), .. }
-                    | TimelineEvent::Paused { .. }
-                    | TimelineEvent::Stopped { failure: None }
+                Event::Leader { leader: Some(_), .. }
+                    | Event::Paused { .. }
+                    | Event::Stopped { failure: None }
             )
     };
     timeline.entries.first().is_some_and(|first| first.at_ms < at_ms)
@@ -56,7 +56,7 @@ fn runs_on(timeline: &Timeline, at_ms: i64) -> bool {
 /// its terms from the beginning.
 pub fn restores(incident: &Incident) -> Vec<RestoredStart> {
     let start_of = |(position, timeline): (usize, &Timeline)| {
-        let TimelineEntry { at_ms, event: TimelineEvent::Started(run) } = timeline.entries.first()? else {
+        let TimelineEntry { at_ms, event: Event::Started(run) } = timeline.entries.first()? else {
             return None;
         };
         if run.founds_cluster != Some(false) || run.is_forced {
@@ -64,7 +64,7 @@ pub fn restores(incident: &Incident) -> Vec<RestoredStart> {
         }
 
         let term_of = |entry: &TimelineEntry| match entry.event {
-            TimelineEvent::Leader { term, leader: Some(_) } => Some(term),
+            Event::Leader { term, leader: Some(_) } => Some(term),
             _ => None,
         };
         let last_term = timeline.entries.iter().filter_map(term_of).max();
@@ -89,12 +89,12 @@ fn times(timeline: &Timeline) -> Vec<i64> {
     for TimelineEntry { at_ms, event } in &timeline.entries {
         match event {
             // The flag changes nothing for the only member.
-            TimelineEvent::Started(run) if run.is_forced && member_count != 1 => {
+            Event::Started(run) if run.is_forced && member_count != 1 => {
                 times.push(*at_ms);
                 unlisted_ms = None;
             }
-            TimelineEvent::Started(_) => unlisted_ms = Some(*at_ms),
-            TimelineEvent::Members { members } => {
+            Event::Started(_) => unlisted_ms = Some(*at_ms),
+            Event::Members { members } => {
                 // Earlier releases do not record the flag. Without it, a cluster cannot shrink to one member that is
                 // down.
                 times.extend(unlisted_ms.take().filter(|_| member_count > 2 && members.len() == 1));
@@ -120,7 +120,7 @@ pub fn without_forks(incident: &Incident) -> Cow<'_, Incident> {
             }
         }
         original.to_mut().timelines[start.position].entries.retain_mut(|entry| match &mut entry.event {
-            TimelineEvent::Started(run) if entry.at_ms == start.at_ms => {
+            Event::Started(run) if entry.at_ms == start.at_ms => {
                 run.is_forced = true;
                 true
             }
@@ -135,7 +135,7 @@ pub fn without_forks(incident: &Incident) -> Cow<'_, Incident> {
 
 /// Whether a member has begun after a forced start, with the forced member as its leader.
 fn has_joined(timeline: &Timeline, start: ForcedStart) -> bool {
-    let follows = |entry: &TimelineEntry| matches!(entry.event, TimelineEvent::Leader { leader, .. } if leader == Some(start.member));
+    let follows = |entry: &TimelineEntry| matches!(entry.event, Event::Leader { leader, .. } if leader == Some(start.member));
     timeline.entries.first().is_some_and(|first| first.at_ms > start.at_ms)
         && timeline.entries.iter().any(follows)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::{Id, Peer, Run, TIME_MS_MAX, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, Peer, Run, TIME_MS_MAX, TimelineEntry};
 use crate::words::printable;
 
 /// The election timeout and the heartbeat interval that are assumed if no member has recorded its own.
@@ -57,7 +57,7 @@ impl Timeline {
         let mut correction_ms = -clock_ahead_ms.unwrap_or(0).clamp(-TIME_MS_MAX, TIME_MS_MAX);
         for entry in entries.iter_mut().rev() {
             entry.at_ms = (entry.at_ms + correction_ms).clamp(0, TIME_MS_MAX - 1);
-            if let TimelineEvent::ClockStepped { ms } = entry.event {
+            if let Event::ClockStepped { ms } = entry.event {
                 correction_ms = (correction_ms + ms).clamp(-TIME_MS_MAX, TIME_MS_MAX);
             }
         }
@@ -68,7 +68,7 @@ impl Timeline {
     /// The latest run of the member.
     pub fn run(&self) -> Option<&Run> {
         self.entries.iter().rev().find_map(|entry| match &entry.event {
-            TimelineEvent::Started(run) => Some(&**run),
+            Event::Started(run) => Some(&**run),
             _ => None,
         })
     }
@@ -77,8 +77,7 @@ impl Timeline {
     fn cut(&mut self, since_ms: i64, until_ms: i64) {
         // A member that is down or paused records that only later. Without that entry, the network would be blamed.
         let next = self.entries.iter().find(|it| it.at_ms > until_ms && it.event.lease().is_none());
-        let next_start_ms =
-            next.filter(|it| matches!(it.event, TimelineEvent::Started(_))).map(|it| it.at_ms);
+        let next_start_ms = next.filter(|it| matches!(it.event, Event::Started(_))).map(|it| it.at_ms);
         let leases: BTreeSet<i64> = (self.entries.iter())
             .filter(|entry| (since_ms..=until_ms).contains(&entry.at_ms))
             .filter_map(|entry| entry.event.lease())
@@ -87,17 +86,17 @@ impl Timeline {
         self.entries.reverse();
         self.entries.retain(|TimelineEntry { at_ms, event }| match event.lease() {
             _ if *at_ms > until_ms => match event {
-                TimelineEvent::Started(_) => Some(*at_ms) == next_start_ms,
-                TimelineEvent::Paused { ms }
-                | TimelineEvent::Busy { ms }
-                | TimelineEvent::Silent { ms, .. }
-                | TimelineEvent::SlowLink { ms, .. }
-                | TimelineEvent::DiskStalled { ms } => at_ms - ms <= until_ms,
+                Event::Started(_) => Some(*at_ms) == next_start_ms,
+                Event::Paused { ms }
+                | Event::Busy { ms }
+                | Event::Silent { ms, .. }
+                | Event::SlowLink { ms, .. }
+                | Event::DiskStalled { ms } => at_ms - ms <= until_ms,
                 _ => false,
             },
             _ if *at_ms >= since_ms => true,
             // The caller has selected the leases, and the holder of each may have been recorded long before.
-            Some(lease) => leases.contains(&lease) || matches!(event, TimelineEvent::Renewals(_)),
+            Some(lease) => leases.contains(&lease) || matches!(event, Event::Renewals(_)),
             None => event.state().is_some_and(|state| states.insert(state)),
         });
         self.entries.reverse();
@@ -147,7 +146,7 @@ impl Incident {
     /// The members of the cluster at a time, or else the first ones that are known.
     pub fn members_at(&self, at_ms: i64) -> &[Peer] {
         let lists = self.entries().filter_map(|(_, entry)| match &entry.event {
-            TimelineEvent::Members { members } => Some((entry.at_ms, members.as_slice())),
+            Event::Members { members } => Some((entry.at_ms, members.as_slice())),
             _ => None,
         });
         let nearest = lists.min_by_key(|(listed_ms, _)| (*listed_ms > at_ms, listed_ms.abs_diff(at_ms)));
@@ -160,8 +159,8 @@ impl Incident {
         names.extend(self.missing.iter().map(|missing| (missing.member, missing.name.as_str())));
         for (member, entry) in self.entries() {
             match &entry.event {
-                TimelineEvent::Started(run) => drop(names.insert(member, &run.name)),
-                TimelineEvent::Members { members } => {
+                Event::Started(run) => drop(names.insert(member, &run.name)),
+                Event::Members { members } => {
                     let named = members.iter().filter(|peer| !peer.name.is_empty());
                     names.extend(named.map(|peer| (peer.id, peer.name.as_str())));
                 }
@@ -185,7 +184,7 @@ impl Incident {
     pub(crate) fn timings_at(&self, at_ms: i64) -> BTreeMap<Id, (i64, i64)> {
         let of_member = |timeline: &Timeline| {
             let runs = timeline.entries.iter().filter_map(|entry| match &entry.event {
-                TimelineEvent::Started(run) => Some((entry.at_ms, (run.election_ms, run.heartbeat_ms))),
+                Event::Started(run) => Some((entry.at_ms, (run.election_ms, run.heartbeat_ms))),
                 _ => None,
             });
             let (_, timing) =
@@ -221,7 +220,7 @@ impl Names {
 mod tests {
     use super::*;
 
-    fn lines(entries: &[(i64, TimelineEvent)]) -> String {
+    fn lines(entries: &[(i64, Event)]) -> String {
         entries
             .iter()
             .map(|(at_ms, event)| TimelineEntry::new(*at_ms, event.clone()).to_line() + "\n")
@@ -236,9 +235,9 @@ mod tests {
     fn times_are_corrected_for_the_clock_and_for_its_steps() {
         // The clock was 50 s ahead, and was set back by 48 s at the true time 20 s.
         let stored = [
-            (60_000, TimelineEvent::Removed),
-            (22_000, TimelineEvent::ClockStepped { ms: -48_000 }),
-            (32_000, TimelineEvent::Removed),
+            (60_000, Event::Removed),
+            (22_000, Event::ClockStepped { ms: -48_000 }),
+            (32_000, Event::Removed),
         ];
         assert_eq!(times(&Timeline::read(1, &lines(&stored), Some(2000))), [10_000, 20_000, 30_000]);
     }
@@ -249,21 +248,16 @@ mod tests {
             "{{\"at_ms\":1,\"event\":\"of_a_later_release\"}}\n{{\"at_ms\":2,\"ev\n\
              {{\"at_ms\":3,\"event\":\"paused\",\"ms\":{}}}\n{}",
             i64::MIN,
-            lines(&[(4, TimelineEvent::Removed)])
+            lines(&[(4, Event::Removed)])
         );
         assert_eq!(times(&Timeline::read(1, &text, None)), [4]);
     }
 
     #[test]
     fn span_keeps_the_state_at_its_beginning() {
-        let leader = |term| TimelineEvent::Leader { term, leader: Some(1) };
-        let stored = [
-            (1, leader(1)),
-            (2, leader(2)),
-            (3, TimelineEvent::Paused { ms: 1 }),
-            (10, leader(3)),
-            (30, leader(4)),
-        ];
+        let leader = |term| Event::Leader { term, leader: Some(1) };
+        let stored =
+            [(1, leader(1)), (2, leader(2)), (3, Event::Paused { ms: 1 }), (10, leader(3)), (30, leader(4))];
         let mut incident = Incident::new(40, vec![Timeline::read(1, &lines(&stored), Some(0))], Vec::new());
         incident.cut(5, 20);
         assert_eq!(times(&incident.timelines[0]), [2, 10]);

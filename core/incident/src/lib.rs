@@ -24,7 +24,7 @@ mod trouble;
 pub mod why;
 pub mod words;
 
-pub use event::{TimelineEntry, TimelineEvent};
+pub use event::{Event, TimelineEntry};
 pub use incident::{Incident, Missing, Timeline};
 pub use observer::Observer;
 pub use trouble::TroubleCause;

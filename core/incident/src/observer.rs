@@ -19,7 +19,7 @@ use holdfast_core::{Node, Request, Response};
 use raft::eraftpb::{Message, MessageType};
 
 use crate::event::{
-    CampaignReason, HandOverReason, Id, Peer, Run, TimelineEntry, TimelineEvent, is_about_certificate,
+    CampaignReason, Event, HandOverReason, Id, Peer, Run, TimelineEntry, is_about_certificate,
 };
 use leases::ObservedHolders;
 use round_trips::ObservedRoundTrips;
@@ -52,7 +52,7 @@ pub struct Observer {
     election: Election,
     holders: ObservedHolders,
     /// Events with their times, until the program takes them.
-    events: Vec<(i64, TimelineEvent)>,
+    events: Vec<(i64, Event)>,
     /// Whether the events should be stored now. Routine events of leases wait for the next tick.
     is_due: bool,
 }
@@ -134,7 +134,7 @@ impl Observer {
             append: None,
             election: Election::default(),
             holders: ObservedHolders::default(),
-            events: vec![(ms(now), TimelineEvent::Started(Box::new(run)))],
+            events: vec![(ms(now), Event::Started(Box::new(run)))],
             is_due: true,
         }
     }
@@ -158,15 +158,14 @@ impl Observer {
         for (member, Link { next_message, round_trips, .. }) in &mut self.links {
             self.events.extend(round_trips.on_tick(*member, self.now_ms).map(|event| (self.now_ms, event)));
             if next_message.becomes_long(silent_ticks) {
-                let event =
-                    TimelineEvent::Silent { member: *member, ms: self.now_ms - next_message.since_ms };
+                let event = Event::Silent { member: *member, ms: self.now_ms - next_message.since_ms };
                 self.events.push((self.now_ms, event));
             }
         }
         if let Some(append) = &mut self.append
             && append.becomes_long(Observer::stalled_ticks(self.election_ticks))
         {
-            self.events.push((self.now_ms, TimelineEvent::DiskStalled { ms: self.now_ms - append.since_ms }));
+            self.events.push((self.now_ms, Event::DiskStalled { ms: self.now_ms - append.since_ms }));
         }
         self.is_due = true;
     }
@@ -179,17 +178,13 @@ impl Observer {
         // Events that have not been taken yet get their times from the new reading, so the step precedes them.
         if step_ms.abs() >= CLOCK_STEP_MS_MIN {
             let at_ms = self.events.first().map_or(self.now_ms, |(at_ms, _)| *at_ms);
-            self.events.insert(0, (at_ms, TimelineEvent::ClockStepped { ms: step_ms }));
+            self.events.insert(0, (at_ms, Event::ClockStepped { ms: step_ms }));
         }
         self.last_tick = tick;
         let late_ms = gap_ms - self.heartbeat_ms;
         if late_ms >= self.heartbeat_ms * self.election_ticks / 2 {
             let is_busy = tick.busy_ms - last.busy_ms >= gap_ms / 2;
-            self.record(if is_busy {
-                TimelineEvent::Busy { ms: late_ms }
-            } else {
-                TimelineEvent::Paused { ms: late_ms }
-            });
+            self.record(if is_busy { Event::Busy { ms: late_ms } } else { Event::Paused { ms: late_ms } });
         }
     }
 
@@ -209,7 +204,7 @@ impl Observer {
     fn record_members(&mut self) {
         if self.recorded_members != self.members {
             self.recorded_members.clone_from(&self.members);
-            self.record(TimelineEvent::Members { members: self.members.clone() });
+            self.record(Event::Members { members: self.members.clone() });
         }
     }
 
@@ -239,7 +234,7 @@ impl Observer {
                 Input::Peer { from, message } => self.on_message(node, from.0, message),
                 Input::Persisted { .. } => {
                     if let Some(append) = self.append.take().filter(|append| append.is_reported) {
-                        self.record(TimelineEvent::DiskRecovered { ms: self.now_ms - append.since_ms });
+                        self.record(Event::DiskRecovered { ms: self.now_ms - append.since_ms });
                     }
                 }
                 _ => {}
@@ -251,7 +246,7 @@ impl Observer {
         if let Some(link) = self.links.get_mut(&from) {
             let wait = std::mem::replace(&mut link.next_message, Wait::new(self.now_ms));
             if wait.is_reported {
-                self.record(TimelineEvent::Heard { member: from, ms: self.now_ms - wait.since_ms });
+                self.record(Event::Heard { member: from, ms: self.now_ms - wait.since_ms });
             }
         }
         match message {
@@ -315,11 +310,11 @@ impl Observer {
                 election.has_campaigned = true;
                 let is_transfer = message.context == TRANSFER;
                 let reason = if is_transfer { CampaignReason::Transfer } else { CampaignReason::Timeout };
-                TimelineEvent::Campaign { term, reason }
+                Event::Campaign { term, reason }
             }
             _ if is_vote(message) && election.voted_term < term => {
                 election.voted_term = term;
-                TimelineEvent::Voted { term, candidate: to }
+                Event::Voted { term, candidate: to }
             }
             MessageType::MsgTimeoutNow if election.handed_over != Some((term, to)) => {
                 election.handed_over = Some((term, to));
@@ -329,7 +324,7 @@ impl Observer {
                 let is_slow = std::mem::take(&mut election.has_slow_disk) && !node.gauges().is_stalled;
                 let of_disk = if is_slow { HandOverReason::SlowDisk } else { HandOverReason::StalledDisk };
                 let reason = requested.map_or(of_disk, |(_, reason)| reason);
-                TimelineEvent::HandedOver { term, to, reason }
+                Event::HandedOver { term, to, reason }
             }
             _ => return,
         };
@@ -340,30 +335,30 @@ impl Observer {
         let event = match *note {
             Note::LeaderChanged { leader, term, .. } => {
                 self.election.has_campaigned &= leader.is_none();
-                TimelineEvent::Leader { term, leader: leader.map(|leader| leader.0) }
+                Event::Leader { term, leader: leader.map(|leader| leader.0) }
             }
             Note::BecameLeader { term } => {
                 let votes = self.election.votes.iter().filter(|(voted, _)| *voted == term);
-                TimelineEvent::Elected { term, votes: votes.map(|(_, member)| *member).collect() }
+                Event::Elected { term, votes: votes.map(|(_, member)| *member).collect() }
             }
-            Note::SnapshotSending { to, index } => TimelineEvent::SnapshotSent { to: to.0, index: index.0 },
+            Note::SnapshotSending { to, index } => Event::SnapshotSent { to: to.0, index: index.0 },
             Note::SnapshotInstalled { index } => {
                 for renewals in self.holders.take_vanished(node, self.now_ms) {
                     self.record(renewals);
                 }
-                TimelineEvent::SnapshotInstalled { index: index.0 }
+                Event::SnapshotInstalled { index: index.0 }
             }
             Note::Alarm { member, alarm, is_raised } => {
-                TimelineEvent::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
+                Event::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
             }
-            Note::Removed => TimelineEvent::Removed,
+            Note::Removed => Event::Removed,
             Note::LeaderEnded(MemberId(member)) => {
                 self.record_silence(member);
-                TimelineEvent::LeaderEnded { member }
+                Event::LeaderEnded { member }
             }
             Note::LeaderDisconnected(MemberId(member)) => {
                 self.record_silence(member);
-                TimelineEvent::LeaderDisconnected { member }
+                Event::LeaderDisconnected { member }
             }
             Note::SlowDisk { .. } => return self.election.has_slow_disk = true,
             Note::LeaseEnded(ref lease) => {
@@ -371,9 +366,9 @@ impl Observer {
                 let now_ms = self.now_ms;
                 return self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
             }
-            Note::Doubting(ref why) => TimelineEvent::Doubting { why: why.clone() },
-            Note::DoubtEnded { is_proved } => TimelineEvent::DoubtEnded { is_proved },
-            Note::LogRepaired => TimelineEvent::LogRepaired,
+            Note::Doubting(ref why) => Event::Doubting { why: why.clone() },
+            Note::DoubtEnded { is_proved } => Event::DoubtEnded { is_proved },
+            Note::LogRepaired => Event::LogRepaired,
             _ => return,
         };
         self.record(event);
@@ -385,7 +380,7 @@ impl Observer {
             && next_message.becomes_long(0)
         {
             let ms = self.now_ms - next_message.since_ms;
-            self.record(TimelineEvent::Silent { member, ms });
+            self.record(Event::Silent { member, ms });
         }
     }
 
@@ -399,10 +394,8 @@ impl Observer {
         };
         if std::mem::replace(&mut link.connection, connection) != connection {
             self.record(match failure {
-                Some(why) => {
-                    TimelineEvent::Disconnected { member, why: crate::event::shortened(why.as_bytes()) }
-                }
-                None => TimelineEvent::Reconnected { member },
+                Some(why) => Event::Disconnected { member, why: crate::event::shortened(why.as_bytes()) },
+                None => Event::Reconnected { member },
             });
         }
     }
@@ -421,7 +414,7 @@ impl Observer {
     /// The run ends, with a failure or by a shutdown (`None`).
     pub fn on_stop(&mut self, failure: Option<String>) {
         self.record_members();
-        self.record(TimelineEvent::Stopped { failure });
+        self.record(Event::Stopped { failure });
     }
 
     /// Takes the entries that should be stored now. Usually there are none.
@@ -433,12 +426,12 @@ impl Observer {
         self.events.drain(..).map(|(at_ms, event)| TimelineEntry::new(at_ms + offset_ms, event)).collect()
     }
 
-    fn record(&mut self, event: TimelineEvent) {
+    fn record(&mut self, event: Event) {
         self.events.push((self.now_ms, event));
         self.is_due = true;
     }
 
-    fn record_routine(&mut self, event: Option<TimelineEvent>) {
+    fn record_routine(&mut self, event: Option<Event>) {
         self.events.extend(event.map(|event| (self.now_ms, event)));
     }
 }

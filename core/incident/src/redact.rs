@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::event::TimelineEvent;
+use crate::event::Event;
 use crate::incident::Incident;
 
 /// Stands for a message of the system, which may contain paths and addresses.
@@ -30,45 +30,43 @@ impl Incident {
         for entry in self.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
             // Each event is listed, so that a new one cannot be forgotten.
             match &mut entry.event {
-                TimelineEvent::Started(run) => aliases.replace("member", &mut run.name),
-                TimelineEvent::Members { members } => {
+                Event::Started(run) => aliases.replace("member", &mut run.name),
+                Event::Members { members } => {
                     members.iter_mut().for_each(|peer| aliases.replace("member", &mut peer.name));
                 }
-                TimelineEvent::Stopped { failure: Some(why) }
-                | TimelineEvent::Disconnected { why, .. }
-                | TimelineEvent::Doubting { why } => MESSAGE.clone_into(why),
-                TimelineEvent::Renewals(renewals) => {
+                Event::Stopped { failure: Some(why) }
+                | Event::Disconnected { why, .. }
+                | Event::Doubting { why } => MESSAGE.clone_into(why),
+                Event::Renewals(renewals) => {
                     aliases.replace("address", &mut renewals.address);
                     aliases.replace("user", &mut renewals.user);
                 }
-                TimelineEvent::LeaseEnded(end) => {
-                    end.keys.iter_mut().for_each(|key| aliases.replace("key", key))
-                }
-                TimelineEvent::Stopped { failure: None }
-                | TimelineEvent::Removed
-                | TimelineEvent::Leader { .. }
-                | TimelineEvent::Campaign { .. }
-                | TimelineEvent::Voted { .. }
-                | TimelineEvent::Elected { .. }
-                | TimelineEvent::HandedOver { .. }
-                | TimelineEvent::Silent { .. }
-                | TimelineEvent::Heard { .. }
-                | TimelineEvent::Reconnected { .. }
-                | TimelineEvent::LeaderEnded { .. }
-                | TimelineEvent::LeaderDisconnected { .. }
-                | TimelineEvent::SlowLink { .. }
-                | TimelineEvent::SlowLinkEnded { .. }
-                | TimelineEvent::DiskStalled { .. }
-                | TimelineEvent::DiskRecovered { .. }
-                | TimelineEvent::DoubtEnded { .. }
-                | TimelineEvent::LogRepaired
-                | TimelineEvent::Paused { .. }
-                | TimelineEvent::Busy { .. }
-                | TimelineEvent::ClockStepped { .. }
-                | TimelineEvent::SnapshotSent { .. }
-                | TimelineEvent::SnapshotInstalled { .. }
-                | TimelineEvent::Alarm { .. }
-                | TimelineEvent::Dropped { .. } => {}
+                Event::LeaseEnded(end) => end.keys.iter_mut().for_each(|key| aliases.replace("key", key)),
+                Event::Stopped { failure: None }
+                | Event::Removed
+                | Event::Leader { .. }
+                | Event::Campaign { .. }
+                | Event::Voted { .. }
+                | Event::Elected { .. }
+                | Event::HandedOver { .. }
+                | Event::Silent { .. }
+                | Event::Heard { .. }
+                | Event::Reconnected { .. }
+                | Event::LeaderEnded { .. }
+                | Event::LeaderDisconnected { .. }
+                | Event::SlowLink { .. }
+                | Event::SlowLinkEnded { .. }
+                | Event::DiskStalled { .. }
+                | Event::DiskRecovered { .. }
+                | Event::DoubtEnded { .. }
+                | Event::LogRepaired
+                | Event::Paused { .. }
+                | Event::Busy { .. }
+                | Event::ClockStepped { .. }
+                | Event::SnapshotSent { .. }
+                | Event::SnapshotInstalled { .. }
+                | Event::Alarm { .. }
+                | Event::Dropped { .. } => {}
             }
         }
         for missing in &mut self.missing {

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use thiserror::Error;
 
-use crate::event::{Id, TimelineEvent};
+use crate::event::{Event, Id};
 use crate::forced::without_forks;
 use crate::incident::Incident;
 use crate::trouble::{self, Trouble, TroubleCause};
@@ -125,9 +125,7 @@ pub fn write(whole: &Incident, answer: &WhyAnswer) -> Result<String, NoScenario>
 }
 
 fn orders_elections(incident: &Incident) -> bool {
-    incident
-        .entries()
-        .any(|(_, entry)| matches!(&entry.event, TimelineEvent::Started(run) if run.orders_elections))
+    incident.entries().any(|(_, entry)| matches!(&entry.event, Event::Started(run) if run.orders_elections))
 }
 
 /// Keeps the troubles up to a time, and those later ones that continue them. With a longer timeout or TTL, the rest of

@@ -8,7 +8,7 @@ mod slow;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use crate::event::{Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, TimelineEntry};
 use crate::forced::without_forks;
 use crate::incident::{Incident, Names, Timeline};
 use crate::words::{duration, printable, time};
@@ -219,27 +219,21 @@ fn read_states(timeline: &Timeline, troubles: &mut Vec<Trouble>, silences: &mut 
     {
         let at_ms = *at_ms;
         match *event {
-            TimelineEvent::Paused { ms } => {
-                troubles.push(Trouble::new(TroubleCause::Paused, own, at_ms - ms, at_ms))
-            }
-            TimelineEvent::Busy { ms } => {
-                troubles.push(Trouble::new(TroubleCause::Overload, own, at_ms - ms, at_ms))
-            }
-            TimelineEvent::Silent { member, ms } => drop(open.insert(Some(member), at_ms - ms)),
-            TimelineEvent::DiskStalled { ms } => drop(open.insert(None, at_ms - ms)),
-            TimelineEvent::Heard { member, ms } => {
+            Event::Paused { ms } => troubles.push(Trouble::new(TroubleCause::Paused, own, at_ms - ms, at_ms)),
+            Event::Busy { ms } => troubles.push(Trouble::new(TroubleCause::Overload, own, at_ms - ms, at_ms)),
+            Event::Silent { member, ms } => drop(open.insert(Some(member), at_ms - ms)),
+            Event::DiskStalled { ms } => drop(open.insert(None, at_ms - ms)),
+            Event::Heard { member, ms } => {
                 close(Some(member), open.remove(&Some(member)).unwrap_or(at_ms - ms), at_ms)
             }
-            TimelineEvent::DiskRecovered { ms } => {
-                close(None, open.remove(&None).unwrap_or(at_ms - ms), at_ms)
-            }
-            TimelineEvent::Members { ref members } => {
+            Event::DiskRecovered { ms } => close(None, open.remove(&None).unwrap_or(at_ms - ms), at_ms),
+            Event::Members { ref members } => {
                 let is_removed = |what: &Option<Id>, _: &mut i64| {
                     what.is_some_and(|id| members.iter().all(|it| it.id != id))
                 };
                 open.extract_if(.., is_removed).for_each(|(what, from_ms)| close(what, from_ms, at_ms));
             }
-            TimelineEvent::Started(_) => std::mem::take(&mut open)
+            Event::Started(_) => std::mem::take(&mut open)
                 .into_iter()
                 .for_each(|(what, from_ms)| close(what, from_ms, last_ms)),
             _ => {}
@@ -261,7 +255,7 @@ fn downtimes(
 ) -> Vec<Trouble> {
     let own = timeline.member;
     let down = |last: &TimelineEntry, until_ms: i64| {
-        if let TimelineEvent::Stopped { failure } = &last.event {
+        if let Event::Stopped { failure } = &last.event {
             let cause = if failure.is_some() { TroubleCause::Failed } else { TroubleCause::Shutdown };
             return Some(Trouble {
                 failure: failure.clone(),
@@ -294,17 +288,16 @@ fn downtimes(
         })
     };
     let is_of_run = |entry: &&TimelineEntry| {
-        entry.event.lease().is_none() && !matches!(entry.event, TimelineEvent::Dropped { .. })
+        entry.event.lease().is_none() && !matches!(entry.event, Event::Dropped { .. })
     };
     let entries: Vec<&TimelineEntry> = timeline.entries.iter().filter(is_of_run).collect();
-    let restarts = entries.windows(2).filter(|pair| matches!(pair[1].event, TimelineEvent::Started(_)));
+    let restarts = entries.windows(2).filter(|pair| matches!(pair[1].event, Event::Started(_)));
     // The entries before a span only describe a state, and do not show how a run has ended.
     let since_ms = incident.since_ms.max(dropped_until(timeline)).max(*span.start());
     let restarts = restarts.filter(|pair| pair[1].at_ms >= since_ms && pair[0].at_ms <= *span.end());
     let last = entries.last().filter(|_| timeline.clock_ahead_ms.is_none());
     let ends = restarts.map(|pair| (pair[0], pair[1].at_ms)).chain(last.map(|last| (*last, ONGOING)));
-    let fork =
-        entries.last().filter(|last| matches!(&last.event, TimelineEvent::Started(run) if run.is_forced));
+    let fork = entries.last().filter(|last| matches!(&last.event, Event::Started(run) if run.is_forced));
     let fork = fork.map(|start| Trouble::new(TroubleCause::Forced, own, start.at_ms, ONGOING));
     ends.filter_map(|(last, until_ms)| down(last, until_ms)).chain(fork).collect()
 }
@@ -313,7 +306,7 @@ fn downtimes(
 fn begins_with_a_start(incident: &Incident, silence: &Trouble) -> bool {
     let (election_ms, _) = incident.timing_at(silence.from_ms);
     let is_start = |entry: &TimelineEntry| {
-        matches!(entry.event, TimelineEvent::Started(_))
+        matches!(entry.event, Event::Started(_))
             && (0..election_ms / 2).contains(&(silence.from_ms - entry.at_ms))
     };
     silence
@@ -324,8 +317,7 @@ fn begins_with_a_start(incident: &Incident, silence: &Trouble) -> bool {
 
 /// The time up to which a timeline lacks entries that are not about leases.
 pub fn dropped_until(timeline: &Timeline) -> i64 {
-    let dropped =
-        timeline.entries.iter().filter(|entry| entry.event == TimelineEvent::Dropped { of_leases: false });
+    let dropped = timeline.entries.iter().filter(|entry| entry.event == Event::Dropped { of_leases: false });
     dropped.map(|entry| entry.at_ms + 1).max().unwrap_or(0)
 }
 
@@ -352,7 +344,7 @@ fn unreachable(incident: &Incident, silences: &[Trouble]) -> Vec<Trouble> {
     }
 
     for trouble in &mut found {
-        let end = TimelineEvent::LeaderEnded { member: trouble.member };
+        let end = Event::LeaderEnded { member: trouble.member };
         trouble.is_end_seen =
             incident.entries().any(|(_, it)| it.event == end && trouble.overlaps(it.at_ms, it.at_ms));
     }
@@ -472,8 +464,8 @@ fn is_doubtful(
 fn followed(incident: &Incident, member: Id, at_ms: i64) -> Option<Id> {
     let earlier = incident.timeline(member)?.entries.iter().rev().filter(|entry| entry.at_ms <= at_ms);
     let mut leaders = earlier.filter_map(|entry| match entry.event {
-        TimelineEvent::Leader { leader, .. } => Some(leader),
-        TimelineEvent::Started(_) => Some(None),
+        Event::Leader { leader, .. } => Some(leader),
+        Event::Started(_) => Some(None),
         _ => None,
     });
     leaders.next()?

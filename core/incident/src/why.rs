@@ -12,7 +12,7 @@ mod split;
 
 use std::collections::BTreeSet;
 
-use crate::event::{Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, TimelineEntry};
 use crate::forced::without_forks;
 use crate::incident::Incident;
 use crate::trouble::{Trouble, TroubleCause};
@@ -121,7 +121,7 @@ impl WhyAnswer {
     fn about(mut self, incident: &Incident, subject: Subject) -> WhyAnswer {
         let lease = if let What::Lease { id, .. } = subject.what { Some(id) } else { None };
         let is_evidence = |(_, entry): &(Id, &TimelineEntry)| match &entry.event {
-            TimelineEvent::Members { .. } | TimelineEvent::Reconnected { .. } => false,
+            Event::Members { .. } | Event::Reconnected { .. } => false,
             event => event.lease().is_none_or(|id| Some(id) == lease),
         };
         let mut entries = incident.merged(subject.from_ms, subject.until_ms);
@@ -129,7 +129,7 @@ impl WhyAnswer {
         // Each member records the end of a lease.
         let mut has_ended = false;
         entries.retain(|(_, it)| {
-            !matches!(it.event, TimelineEvent::LeaseEnded(_)) || !std::mem::replace(&mut has_ended, true)
+            !matches!(it.event, Event::LeaseEnded(_)) || !std::mem::replace(&mut has_ended, true)
         });
         entries.sort_by_key(|(_, entry)| (is_detail(&entry.event), entry.at_ms.abs_diff(subject.at_ms)));
         entries.truncate(EVIDENCE_MAX);
@@ -144,11 +144,8 @@ impl WhyAnswer {
 }
 
 /// Whether an event is left out first if there are too many.
-fn is_detail(event: &TimelineEvent) -> bool {
-    matches!(
-        event,
-        TimelineEvent::Voted { .. } | TimelineEvent::Leader { .. } | TimelineEvent::Disconnected { .. }
-    )
+fn is_detail(event: &Event) -> bool {
+    matches!(event, Event::Voted { .. } | Event::Leader { .. } | Event::Disconnected { .. })
 }
 
 /// The members that these troubles have taken down.

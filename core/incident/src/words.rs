@@ -2,7 +2,7 @@
 
 use chrono::DateTime;
 
-use crate::event::{CampaignReason, HandOverReason, Id, LeaseEnd, Renewals, TimelineEvent};
+use crate::event::{CampaignReason, Event, HandOverReason, Id, LeaseEnd, Renewals};
 pub use crate::incident::Names;
 
 /// Smaller times are those of a simulated run, whose clock begins at 0.
@@ -68,93 +68,67 @@ pub fn client(renewals: &Renewals) -> String {
 }
 
 /// A sentence, without its full stop, about an event that `member` has recorded.
-pub fn event(names: &Names, member: Id, event: &TimelineEvent) -> String {
+pub fn event(names: &Names, member: Id, event: &Event) -> String {
     let name = |id: &Id| names.of(*id);
     let text = match event {
-        TimelineEvent::Started(run) if run.is_forced => {
+        Event::Started(run) if run.is_forced => {
             format!("starts, with Holdfast {} and --force-new-cluster", run.version)
         }
-        TimelineEvent::Started(run) => format!("starts, with Holdfast {}", run.version),
-        TimelineEvent::Stopped { failure: None } => "shuts down".to_owned(),
-        TimelineEvent::Stopped { failure: Some(why) } => format!("stops with an error: {why}"),
-        TimelineEvent::Members { members } => {
+        Event::Started(run) => format!("starts, with Holdfast {}", run.version),
+        Event::Stopped { failure: None } => "shuts down".to_owned(),
+        Event::Stopped { failure: Some(why) } => format!("stops with an error: {why}"),
+        Event::Members { members } => {
             format!("lists the members {}", names.list(members.iter().map(|it| it.id)))
         }
-        TimelineEvent::Removed => "learns that it was removed from the cluster".to_owned(),
-        TimelineEvent::Leader { leader: None, .. } => "knows no leader".to_owned(),
-        TimelineEvent::Leader { term, leader: Some(leader) } if *leader == member => {
-            format!("leads in term {term}")
-        }
-        TimelineEvent::Leader { term, leader: Some(leader) } => {
-            format!("follows {} in term {term}", name(leader))
-        }
-        TimelineEvent::Campaign { term, reason } => {
-            format!("asks for votes in term {term}, {}", campaign(*reason))
-        }
-        TimelineEvent::Voted { term, candidate } => format!("votes for {} in term {term}", name(candidate)),
-        TimelineEvent::Elected { term, votes } if votes.is_empty() => {
+        Event::Removed => "learns that it was removed from the cluster".to_owned(),
+        Event::Leader { leader: None, .. } => "knows no leader".to_owned(),
+        Event::Leader { term, leader: Some(leader) } if *leader == member => format!("leads in term {term}"),
+        Event::Leader { term, leader: Some(leader) } => format!("follows {} in term {term}", name(leader)),
+        Event::Campaign { term, reason } => format!("asks for votes in term {term}, {}", campaign(*reason)),
+        Event::Voted { term, candidate } => format!("votes for {} in term {term}", name(candidate)),
+        Event::Elected { term, votes } if votes.is_empty() => {
             format!("is elected in term {term}, as the only voter")
         }
-        TimelineEvent::Elected { term, votes } => {
+        Event::Elected { term, votes } => {
             format!("is elected in term {term} by {}", names.list(votes.iter().copied()))
         }
-        TimelineEvent::HandedOver { to, reason, .. } => {
-            format!("hands over to {}, {}", name(to), hand_over(*reason))
-        }
-        TimelineEvent::Silent { member, ms } => {
+        Event::HandedOver { to, reason, .. } => format!("hands over to {}, {}", name(to), hand_over(*reason)),
+        Event::Silent { member, ms } => {
             format!("has heard nothing from {} for {}", name(member), duration(*ms))
         }
-        TimelineEvent::Heard { member, ms } => {
-            format!("hears {} again after {}", name(member), duration(*ms))
-        }
-        TimelineEvent::Disconnected { member, why } => {
-            format!("has no connection to {}: {why}", name(member))
-        }
-        TimelineEvent::LeaderEnded { member } => {
-            format!("finds the port of the leader {} closed", name(member))
-        }
-        TimelineEvent::LeaderDisconnected { member } => {
+        Event::Heard { member, ms } => format!("hears {} again after {}", name(member), duration(*ms)),
+        Event::Disconnected { member, why } => format!("has no connection to {}: {why}", name(member)),
+        Event::LeaderEnded { member } => format!("finds the port of the leader {} closed", name(member)),
+        Event::LeaderDisconnected { member } => {
             format!("has lost all connections with the leader {}, which answers no new one", name(member))
         }
-        TimelineEvent::Reconnected { member } => format!("is connected to {} again", name(member)),
-        TimelineEvent::SlowLink { member, round_trip_ms, .. } => {
+        Event::Reconnected { member } => format!("is connected to {} again", name(member)),
+        Event::SlowLink { member, round_trip_ms, .. } => {
             format!("measures round trips of {} to {}", duration(*round_trip_ms), name(member))
         }
-        TimelineEvent::SlowLinkEnded { member, round_trip_ms, .. } => {
+        Event::SlowLinkEnded { member, round_trip_ms, .. } => {
             format!("no longer measures round trips of {} to {}", duration(*round_trip_ms), name(member))
         }
-        TimelineEvent::DiskStalled { ms } => format!("has waited for its disk for {}", duration(*ms)),
-        TimelineEvent::DiskRecovered { ms } => {
-            format!("completes a write to its disk after {}", duration(*ms))
-        }
-        TimelineEvent::Doubting { why } => format!("does not count in the cluster: {why}"),
-        TimelineEvent::DoubtEnded { is_proved: true } => "has all that it may have acknowledged".to_owned(),
-        TimelineEvent::DoubtEnded { is_proved: false } => {
-            "stops waiting, and continues with its log".to_owned()
-        }
-        TimelineEvent::LogRepaired => "has repaired its damaged log".to_owned(),
-        TimelineEvent::Paused { ms } => format!("runs again after a pause of {}", duration(*ms)),
-        TimelineEvent::Busy { ms } => format!("ends {} of work without a break", duration(*ms)),
-        TimelineEvent::ClockStepped { ms: ms @ 0.. } => {
-            format!("finds its clock set forward by {}", duration(*ms))
-        }
-        TimelineEvent::ClockStepped { ms } => format!("finds its clock set back by {}", duration(-ms)),
-        TimelineEvent::SnapshotSent { to, index } => {
-            format!("sends a snapshot at entry {index} to {}", name(to))
-        }
-        TimelineEvent::SnapshotInstalled { index } => format!("installs a snapshot at entry {index}"),
-        TimelineEvent::Alarm { member, alarm, is_raised: true } => {
+        Event::DiskStalled { ms } => format!("has waited for its disk for {}", duration(*ms)),
+        Event::DiskRecovered { ms } => format!("completes a write to its disk after {}", duration(*ms)),
+        Event::Doubting { why } => format!("does not count in the cluster: {why}"),
+        Event::DoubtEnded { is_proved: true } => "has all that it may have acknowledged".to_owned(),
+        Event::DoubtEnded { is_proved: false } => "stops waiting, and continues with its log".to_owned(),
+        Event::LogRepaired => "has repaired its damaged log".to_owned(),
+        Event::Paused { ms } => format!("runs again after a pause of {}", duration(*ms)),
+        Event::Busy { ms } => format!("ends {} of work without a break", duration(*ms)),
+        Event::ClockStepped { ms: ms @ 0.. } => format!("finds its clock set forward by {}", duration(*ms)),
+        Event::ClockStepped { ms } => format!("finds its clock set back by {}", duration(-ms)),
+        Event::SnapshotSent { to, index } => format!("sends a snapshot at entry {index} to {}", name(to)),
+        Event::SnapshotInstalled { index } => format!("installs a snapshot at entry {index}"),
+        Event::Alarm { member, alarm, is_raised: true } => {
             format!("applies the alarm {alarm} of {}", name(member))
         }
-        TimelineEvent::Alarm { member, alarm, .. } => {
-            format!("disarms the alarm {alarm} of {}", name(member))
-        }
-        TimelineEvent::Dropped { of_leases: true } => {
-            "has dropped entries about leases up to this time".to_owned()
-        }
-        TimelineEvent::Dropped { of_leases: false } => "has dropped entries up to this time".to_owned(),
-        TimelineEvent::Renewals(seen) => renewals(seen),
-        TimelineEvent::LeaseEnded(end) => {
+        Event::Alarm { member, alarm, .. } => format!("disarms the alarm {alarm} of {}", name(member)),
+        Event::Dropped { of_leases: true } => "has dropped entries about leases up to this time".to_owned(),
+        Event::Dropped { of_leases: false } => "has dropped entries up to this time".to_owned(),
+        Event::Renewals(seen) => renewals(seen),
+        Event::LeaseEnded(end) => {
             let how = if end.has_expired { "has expired" } else { "was revoked" };
             format!("deletes {}, because lease {} {how}", keys(end), lease(end.lease))
         }

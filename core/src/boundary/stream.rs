@@ -75,20 +75,20 @@ pub struct WatchResponse {
     /// The client accepts this response in fragments.
     pub fragment: bool,
     /// Shared by all watchers with the same range and options.
-    pub events: Arc<Vec<Event>>,
+    pub events: Arc<Vec<WatchEvent>>,
 }
 
 impl WatchResponse {
     /// The credit that delivering this response takes from its stream; the client returns it with `StreamOp::Credit`.
     /// Responses without events cost nothing, since there are no more of them than requests of the client.
     pub fn credit_bytes(&self) -> u64 {
-        self.events.iter().map(Event::credit_bytes).sum()
+        self.events.iter().map(WatchEvent::credit_bytes).sum()
     }
 }
 
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub struct WatchEvent {
     /// Whether the key was put or deleted.
     pub kind: EventKind,
     /// The key after the change.
@@ -97,7 +97,7 @@ pub struct Event {
     pub prev_kv: Option<KeyValue>,
 }
 
-impl Event {
+impl WatchEvent {
     /// The share of one event in `WatchResponse::credit_bytes`: the bytes of its keys and values, and a constant.
     pub fn credit_bytes(&self) -> u64 {
         let kv_bytes = |kv: &KeyValue| (kv.key.len() + kv.value.len()) as u64;

@@ -52,17 +52,14 @@ impl Node {
             Err(Refusal::OfRequest(status)) => return turn.reply(caller, Err(status)),
             Err(Refusal::OfGroup(group)) => {
                 let result = Err(Status::TooManyRequests);
-                return turn.effects.push(Effect::Reply {
-                    waiter,
-                    result,
-                    is_held: false,
-                    full_group: Some(group),
-                });
+                let full_group = Some(group);
+                return turn.effects.push(Effect::Reply { waiter, result, is_held: false, full_group });
             }
         };
         if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
             return turn.reply(caller, Err(status));
         }
+
         if let Admitted::Local(Query::Changes(query)) | Admitted::Linearizable(Query::Changes(query)) =
             &admitted
         {
@@ -81,27 +78,16 @@ impl Node {
                 requests.propose(turn, view, caller, ClientCommand { action, author, physical });
             }
             Admitted::HashPassword { password, change } => {
-                requests.authentication.hash_password(
-                    turn,
-                    waiter,
-                    Proposer { identity, address },
-                    password,
-                    change,
-                );
+                let author = Proposer { identity, address };
+                requests.authentication.hash_password(turn, waiter, author, password, change);
             }
             Admitted::Login { name, password } => {
                 let caller = requests.authentication.log_in(waiter, name, password);
                 requests.reads.linearizable(Read { caller, query: Query::Barrier, identity: None, deadline });
             }
             Admitted::Conf(change) => {
-                requests.change_membership(
-                    turn,
-                    view,
-                    &self.cluster,
-                    caller,
-                    Proposer { identity, address },
-                    change,
-                );
+                let author = Proposer { identity, address };
+                requests.change_membership(turn, view, &self.cluster, caller, author, change);
             }
             Admitted::HandOver => self.hand_over(turn, caller),
             Admitted::MoveLeader { target } => self.move_leader(turn, caller, target),

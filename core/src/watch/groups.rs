@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::interval::Intervals;
 use crate::base::{KeyRange, KeyValue, Revision};
-use crate::boundary::{Event, EventKind};
+use crate::boundary::{EventKind, WatchEvent};
 use crate::holdings::Holdings;
 use crate::mvcc::{Mvcc, RecordRef, copy_bytes};
 use crate::work::spend_bytes;
@@ -51,7 +51,7 @@ struct Group {
 
 #[derive(Default)]
 struct Batch {
-    events: Vec<Event>,
+    events: Vec<WatchEvent>,
     credit_bytes: u64,
     allocated_bytes: u64,
     revisions: u32,
@@ -94,7 +94,7 @@ pub(super) struct Evicted {
 /// A batch that has left the groups, with its watchers.
 pub(super) struct Delivery {
     pub watchers: Vec<u64>,
-    pub events: Arc<Vec<Event>>,
+    pub events: Arc<Vec<WatchEvent>>,
     pub credit_bytes: u64,
     pub allocated_bytes: u64,
     /// The events of the revision that has the most.
@@ -168,7 +168,7 @@ impl Groups {
             let previous = wants_prev_kv.then(|| previous_record(record, store)).flatten();
             let mut copied_bytes = 0;
             let prev_kv = previous.map(|previous| store.detached_kv(previous, &mut copied_bytes));
-            let event = Event { kind, kv: store.detached_kv(record, &mut copied_bytes), prev_kv };
+            let event = WatchEvent { kind, kv: store.detached_kv(record, &mut copied_bytes), prev_kv };
             spend_bytes(work, event.credit_bytes());
             // The copies share their keys and values.
             for (id, event) in hits.iter().zip(std::iter::repeat_n(event, hits.len())) {
@@ -195,7 +195,7 @@ impl Groups {
     }
 
     /// `copied_bytes`: its long values, unless they count for the store or for another batch.
-    fn add_event(&mut self, id: u64, mut event: Event, copied_bytes: u64, limits: BatchLimits) {
+    fn add_event(&mut self, id: u64, mut event: WatchEvent, copied_bytes: u64, limits: BatchLimits) {
         event.prev_kv.take_if(|_| !self.groups[&id].key.prev_kv);
         let batch = self.batches.entry(id).or_default();
         let is_new_revision =
@@ -302,9 +302,9 @@ impl Groups {
 }
 
 /// The memory of an event. A batch that grows has its old and its new allocation for a moment.
-fn allocated_bytes(event: &Event) -> u64 {
+fn allocated_bytes(event: &WatchEvent) -> u64 {
     let copied = |kv: &KeyValue| copy_bytes(&kv.key, &kv.value);
-    2 * size_of::<Event>() as u64 + copied(&event.kv) + event.prev_kv.as_ref().map_or(0, copied)
+    2 * size_of::<WatchEvent>() as u64 + copied(&event.kv) + event.prev_kv.as_ref().map_or(0, copied)
 }
 
 /// The key before a change; `None` if it did not exist, or that revision is compacted.

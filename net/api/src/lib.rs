@@ -33,5 +33,5 @@ pub mod wire;
 pub mod tls {
     mod settings;
 
-    pub use settings::{Settings, SettingsConflict, Version};
+    pub use settings::{SettingsConflict, TlsSettings, TlsVersion};
 }

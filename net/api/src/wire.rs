@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use holdfast_core::base;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use prost::encoding::{DecodeContext, WireType, encode_key, encode_varint, encoded_len_varint};
 use prost::{DecodeError, Message, encoding};
 
@@ -108,7 +108,7 @@ fn kv_len(kv: &base::KeyValue) -> usize {
 /// A part of a batch of events that several watchers share.
 #[derive(Clone, Debug)]
 pub struct Events {
-    batch: Arc<Vec<Event>>,
+    batch: Arc<Vec<WatchEvent>>,
     range: Range<usize>,
 }
 
@@ -118,8 +118,8 @@ impl Default for Events {
     }
 }
 
-impl From<Arc<Vec<Event>>> for Events {
-    fn from(batch: Arc<Vec<Event>>) -> Events {
+impl From<Arc<Vec<WatchEvent>>> for Events {
+    fn from(batch: Arc<Vec<WatchEvent>>) -> Events {
         let range = 0..batch.len();
         Events { batch, range }
     }
@@ -133,7 +133,7 @@ impl Events {
         Events { batch: Arc::clone(&self.batch), range: start..start + range.len() }
     }
 
-    fn push(&mut self, event: Event) {
+    fn push(&mut self, event: WatchEvent) {
         let batch = Arc::make_mut(&mut self.batch);
         assert_eq!(self.range.end, batch.len());
         batch.push(event);
@@ -142,9 +142,9 @@ impl Events {
 }
 
 impl Deref for Events {
-    type Target = [Event];
+    type Target = [WatchEvent];
 
-    fn deref(&self) -> &[Event] {
+    fn deref(&self) -> &[WatchEvent] {
         &self.batch[self.range.clone()]
     }
 }
@@ -232,18 +232,18 @@ impl WatchResponse {
 }
 
 /// Encodes an event as a field of a `WatchResponse`.
-pub fn encode_event(event: &Event, buf: &mut impl BufMut) {
+pub fn encode_event(event: &WatchEvent, buf: &mut impl BufMut) {
     encode_key(11, WireType::LengthDelimited, buf);
     encode_varint(event_body_len(event) as u64, buf);
     encode_event_body(event, buf);
 }
 
 /// Encoded length of an event as a field of a `WatchResponse`.
-pub fn event_len(event: &Event) -> usize {
+pub fn event_len(event: &WatchEvent) -> usize {
     delimited_len(event_body_len(event))
 }
 
-fn event_body_len(event: &Event) -> usize {
+fn event_body_len(event: &WatchEvent) -> usize {
     let kind = match event.kind {
         EventKind::Put => 0,
         EventKind::Delete => 2,
@@ -251,7 +251,7 @@ fn event_body_len(event: &Event) -> usize {
     kind + delimited_len(kv_len(&event.kv)) + event.prev_kv.as_ref().map_or(0, |kv| delimited_len(kv_len(kv)))
 }
 
-fn encode_event_body(event: &Event, buf: &mut impl BufMut) {
+fn encode_event_body(event: &WatchEvent, buf: &mut impl BufMut) {
     match event.kind {
         EventKind::Put => {}
         EventKind::Delete => encoding::int32::encode(1, &(mvccpb::event::EventType::Delete as i32), buf),
@@ -267,12 +267,12 @@ fn encode_event_body(event: &Event, buf: &mut impl BufMut) {
 }
 
 /// Converts a received event. An unknown type is treated as a put.
-fn event_from_message(event: mvccpb::Event) -> Event {
+fn event_from_message(event: mvccpb::Event) -> WatchEvent {
     let kind = match event.r#type() {
         mvccpb::event::EventType::Put => EventKind::Put,
         mvccpb::event::EventType::Delete => EventKind::Delete,
     };
-    Event { kind, kv: event.kv.unwrap_or_default().0, prev_kv: event.prev_kv.map(|kv| kv.0) }
+    WatchEvent { kind, kv: event.kv.unwrap_or_default().0, prev_kv: event.prev_kv.map(|kv| kv.0) }
 }
 
 /// Length of a field with a number below 16 whose content has `body` bytes.

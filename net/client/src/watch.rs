@@ -10,7 +10,7 @@ use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_api::proto::etcdserverpb::watch_client::WatchClient;
 use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::Status as Refusal;
-use holdfast_core::boundary::Event;
+use holdfast_core::boundary::WatchEvent;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default)]
 pub struct WatchUpdate {
     pub header: Option<pb::ResponseHeader>,
-    pub events: Vec<Event>,
+    pub events: Vec<WatchEvent>,
     pub compact_revision: i64,
     pub canceled: bool,
     pub cancel_reason: String,

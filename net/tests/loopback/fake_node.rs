@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::Status;
 use holdfast_core::base::{ClusterId, KeyRange, KeyValue, LeaseId, MemberId, StreamId, WaiterId, WatchId};
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchResponse};
+use holdfast_core::boundary::{EventKind, StreamOp, WatchEvent, WatchResponse};
 use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_core::request::{
     Alarm, AuthRequest, AuthResponse, Credentials, Header, Member, Permission, PermissionKind, PutRequest,
@@ -214,7 +214,7 @@ impl FakeNode {
             lease: request.lease,
         };
         let prev_kv = self.map.insert(Arc::clone(&kv.key), kv.clone()).filter(|_| request.prev_kv);
-        self.deliver(vec![Event { kind: EventKind::Put, kv, prev_kv: None }]);
+        self.deliver(vec![WatchEvent { kind: EventKind::Put, kv, prev_kv: None }]);
         PutResponse { header: self.header(), prev_kv }
     }
 
@@ -228,13 +228,13 @@ impl FakeNode {
                 version: 1,
                 lease: LeaseId(0),
             };
-            Event { kind: EventKind::Put, kv, prev_kv: None }
+            WatchEvent { kind: EventKind::Put, kv, prev_kv: None }
         });
         self.deliver(events.collect());
         Response::Put(PutResponse { header: self.header(), prev_kv: None })
     }
 
-    fn deliver(&self, events: Vec<Event>) {
+    fn deliver(&self, events: Vec<WatchEvent>) {
         let events = Arc::new(events);
         for &(stream, watch_id, fragment) in &self.watchers {
             self.send(

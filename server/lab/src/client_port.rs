@@ -137,7 +137,8 @@ fn run(
                 port: own_commands.clone(),
             };
             let streams_max = served.config.clients.max_concurrent_streams;
-            let options = SocketOptions { streams_max, disconnections: Some(disconnections), ..SocketOptions::default() };
+            let options =
+                SocketOptions { streams_max, disconnections: Some(disconnections), ..SocketOptions::default() };
             let listener = bound.try_clone()?.open()?;
             if let Some(ready) = ready.take() {
                 // The receiver is gone if no caller waits.

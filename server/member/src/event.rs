@@ -7,7 +7,6 @@ use thiserror::Error;
 
 /// Messages from other threads of this process to the core loop.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all events are inputs")]
 pub enum WorkerEvent {
     /// The completion of an effect, or a finding of a worker.
     Input(Input),

@@ -199,8 +199,10 @@ fn asks_for_removal(world: &World, m: usize, leader: usize) -> bool {
         _ if machine.is_switched_off => false,
         Some(Exit::Stopped(verdict)) => verdict.allows_replacement(),
         Some(Exit::Unreadable) => {
-            let mut report = HostReport::default();
-            report.introduction = world.node(leader).map(|node| node.introduction(machine.listed_id));
+            let report = HostReport {
+                introduction: world.node(leader).map(|node| node.introduction(machine.listed_id)),
+                lists_as_removed: false,
+            };
             !remains(world, m).is_stranger(&report)
         }
         _ => false,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use holdfast_core::base::{KeyRange, KeyValue, WatchId};
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchEvent, WatchResponse};
 
 use super::Conflict;
 use super::brief::{Formatting, brief};
@@ -19,7 +19,7 @@ pub struct ObservedWatch {
     from: i64,
     next: i64,
     /// Events as delivered, by revision.
-    events: BTreeMap<i64, Vec<(Event, Time)>>,
+    events: BTreeMap<i64, Vec<(WatchEvent, Time)>>,
     /// When it was created or last received something. It may miss what was compacted before that.
     last: Time,
     /// Whether the watch and its stream were open and undisturbed until the end of the run.
@@ -240,7 +240,7 @@ impl ObservedWatch {
     fn check_prev<'a>(
         &self,
         store: &'a Store,
-        event: &Event,
+        event: &WatchEvent,
         at: Time,
         compactions: &[(i64, Time)],
     ) -> Result<(), Option<&'a KeyValue>> {

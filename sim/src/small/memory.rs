@@ -31,20 +31,21 @@ const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
 
 /// The floors of the core, scaled down with the limit.
 pub fn scaled_sizes() -> Sizes {
-    let mut sizes = Sizes::default();
-    sizes.floor_share_bytes = 32 << 10;
-    sizes.floor_write_bytes = 1 << 10;
-    sizes.floor_encoded_bytes = 8 << 10;
-    sizes.floor_unsent_bytes = 16 << 10;
-    sizes.floor_long_work = 20;
-    sizes.floor_batch_bytes = 1 << 10;
-    sizes.floor_client_bytes = 4 << 10;
-    sizes.floor_tail_bytes = 8 << 10;
-    sizes.floor_backlog_bytes = 128 << 10;
-    sizes.batch_bytes_max = 16 << 10;
-    sizes.record_bytes_max = 8 << 10;
-    sizes.revision_events_max = 8;
-    sizes
+    Sizes {
+        floor_share_bytes: 32 << 10,
+        floor_write_bytes: 1 << 10,
+        floor_encoded_bytes: 8 << 10,
+        floor_unsent_bytes: 16 << 10,
+        floor_long_work: 20,
+        floor_batch_bytes: 1 << 10,
+        floor_client_bytes: 4 << 10,
+        floor_tail_bytes: 8 << 10,
+        floor_backlog_bytes: 128 << 10,
+        batch_bytes_max: 16 << 10,
+        record_bytes_max: 8 << 10,
+        revision_events_max: 8,
+        ..Sizes::default()
+    }
 }
 
 /// Gives a member a limit, with the settings that the server derives from it.

@@ -149,10 +149,12 @@ impl Cluster {
             None => account.tick(Instant(self.now_ns), REQUEST_NS),
         }
 
-        let mut program = ProgramMemory::default();
-        program.connection_bytes = account.total().connection_bytes();
-        program.buffer_bytes = account.total().buffer_bytes();
-        program.largest_client_bytes = account.reclaimable_bytes();
+        let program = ProgramMemory {
+            connection_bytes: account.total().connection_bytes(),
+            buffer_bytes: account.total().buffer_bytes(),
+            largest_client_bytes: account.reclaimable_bytes(),
+            ..ProgramMemory::default()
+        };
         driver.inputs.push(Input::ProgramMemory(program));
     }
 

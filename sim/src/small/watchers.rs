@@ -2,7 +2,7 @@
 
 use holdfast_core::Input;
 use holdfast_core::base::{StreamId, WatchId};
-use holdfast_core::boundary::{Event, StreamOp, UNREAD_NS, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{StreamOp, UNREAD_NS, WatchCreate, WatchEvent, WatchResponse};
 
 use super::calls::{NEVER, bytes, end_of};
 use super::cluster::{Cluster, Due};
@@ -18,7 +18,7 @@ pub struct Watcher {
     /// How long the client takes to read a response.
     pub reading_ns: u64,
     /// With the time at which each was delivered.
-    pub events: Vec<(u64, Event)>,
+    pub events: Vec<(u64, WatchEvent)>,
     pub state: WatcherState,
     /// How many of the leaked watchers were created, and how many refused.
     pub leaked_count: u64,

@@ -362,28 +362,28 @@ impl World {
         let member = plan.member(m);
         let directory = &self.machines[m].directory;
         let round_trips_ns = (0..plan.members.len()).map(|other| self.network.round_trip_ns(m, other));
-        let mut options = Options::default();
+        Options {
+            memory_limit_bytes: member.memory_limit_bytes,
+            response_budget_bytes: member.client_memory_bytes,
+            event_budget_bytes: member.event_budget_bytes(),
+            free_space_retention_ns: member.free_space_ns,
+            reads_checkpoints: member.reads_checkpoints,
+            past_size: directory.past_size,
 
-        options.memory_limit_bytes = member.memory_limit_bytes;
-        options.response_budget_bytes = member.client_memory_bytes;
-        options.event_budget_bytes = member.event_budget_bytes();
-        options.free_space_retention_ns = member.free_space_ns;
-        options.reads_checkpoints = member.reads_checkpoints;
-        options.past_size = directory.past_size;
+            orders_elections: plan.orders_elections(m),
+            round_trip_ns: round_trips_ns.max().unwrap_or(0),
 
-        options.orders_elections = plan.orders_elections(m);
-        options.round_trip_ns = round_trips_ns.max().unwrap_or(0);
-
-        options.keeps_ledger = !member.runs_etcd;
-        options.ledger = directory.ledger.clone();
-        options.testing = TestOptions {
-            sizes: member.sizes,
-            omits_cautious_start: !plan.settings.cautious_starts,
-            imitates_etcd: member.runs_etcd,
-            records_proposals: true,
-        };
-        // The worlds of `bad_member` have the members that could object.
-        options.objection_wait_ns = 0;
-        options
+            keeps_ledger: !member.runs_etcd,
+            ledger: directory.ledger.clone(),
+            testing: TestOptions {
+                sizes: member.sizes,
+                omits_cautious_start: !plan.settings.cautious_starts,
+                imitates_etcd: member.runs_etcd,
+                records_proposals: true,
+            },
+            // The worlds of `bad_member` have the members that could object.
+            objection_wait_ns: 0,
+            ..Options::default()
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_incident::{Incident, TimelineEvent, TroubleCause, why};
+use holdfast_incident::{Event, Incident, TroubleCause, why};
 use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::scenario::Scenario;
@@ -183,7 +183,7 @@ fn pause_counts_against_the_shortest_election_timeout() {
         "step = [{ at = '2s', pause = { member = 0, lasts = '3s' } }]\n[incident]\ncause = 'paused'",
     );
     for entry in &mut incident.timelines[2].entries {
-        if let TimelineEvent::Started(run) = &mut entry.event {
+        if let Event::Started(run) = &mut entry.event {
             run.election_ms = 20_000;
         }
     }
@@ -200,7 +200,7 @@ fn settings_that_look_like_lost_messages_are_named() {
 
     let mut with_rare_heartbeats = incident(cut);
     for entry in &mut with_rare_heartbeats.timelines[0].entries {
-        if let TimelineEvent::Started(run) = &mut entry.event {
+        if let Event::Started(run) = &mut entry.event {
             (run.heartbeat_ms, run.election_ms) = (1500, 7500);
         }
     }
@@ -209,12 +209,10 @@ fn settings_that_look_like_lost_messages_are_named() {
     let mut with_certificate = incident(cut);
     let member = with_certificate.timelines[1].member;
     let entries = &mut with_certificate.timelines[0].entries;
-    let silent = entries
-        .iter()
-        .rposition(|it| matches!(it.event, TimelineEvent::Silent { .. }))
-        .expect("it is cut off");
+    let silent =
+        entries.iter().rposition(|it| matches!(it.event, Event::Silent { .. })).expect("it is cut off");
     entries.insert(silent, entries[silent].clone());
-    entries[silent].event = TimelineEvent::Disconnected { member, why: "certificate expired".to_owned() };
+    entries[silent].event = Event::Disconnected { member, why: "certificate expired".to_owned() };
     assert_has(&text(with_certificate), &["A certificate was refused between m0 and m1"]);
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, MemberId, WatchId};
-use holdfast_core::boundary::{Event, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use holdfast_core::internal::command::RequestId;
 use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{
@@ -270,7 +270,7 @@ impl TinyDatabase {
         self.watched = self.model.now().revision();
     }
 
-    fn response(&self, events: Vec<Event>) -> WatchResponse {
+    fn response(&self, events: Vec<WatchEvent>) -> WatchResponse {
         WatchResponse {
             revision: self.model.now().revision(),
             raft_term: u64::from(self.model.now().revision() > 1),
@@ -299,7 +299,7 @@ impl TinyDatabase {
         for revision in self.watched + 1..=now {
             for change in self.model.store.changes(revision) {
                 let prev_kv = self.model.store.get(&change.kv.key, revision - 1).cloned();
-                events.push(Event { kind: change.kind, kv: change.kv.clone(), prev_kv });
+                events.push(WatchEvent { kind: change.kind, kv: change.kv.clone(), prev_kv });
             }
         }
         self.watched = now;
@@ -349,7 +349,7 @@ fn swap_two_revisions(history: &mut History, rng: &mut Rng) -> bool {
     first != second
 }
 
-fn change_events(history: &mut History, rng: &mut Rng, change: impl Fn(&mut Vec<Event>, usize)) -> bool {
+fn change_events(history: &mut History, rng: &mut Rng, change: impl Fn(&mut Vec<WatchEvent>, usize)) -> bool {
     let mut deliveries: Vec<&mut WatchResponse> = history
         .streams
         .iter_mut()

@@ -13,7 +13,7 @@ use holdfast_core::Request;
 use holdfast_incident::go_client::renewal_interval_ms;
 use holdfast_incident::scenario::{self, IncidentKind};
 use holdfast_incident::why::WhyAnswer;
-use holdfast_incident::{Incident, TimelineEvent, TroubleCause, file, why};
+use holdfast_incident::{Event, Incident, TroubleCause, file, why};
 use holdfast_report::Group::Ring1;
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
@@ -429,7 +429,7 @@ fn scenario_names_what_the_timelines_do_not_show() {
         let (mut incident, _) = run(1, Question::Lease, &[fault]).expect("the lease expires");
         if !is_read {
             incident.timelines.retain(|timeline| {
-                timeline.entries.iter().all(|it| !matches!(it.event, TimelineEvent::Paused { .. }))
+                timeline.entries.iter().all(|it| !matches!(it.event, Event::Paused { .. }))
             });
         }
         let written =

@@ -140,11 +140,13 @@ impl Cluster {
 
 impl Member {
     fn open(name: &str, seed: u64) -> Member {
-        let mut options = Options::default();
-        options.memory_limit_bytes = Some(MEMORY_BYTES);
-        // These members have neither files nor connections.
-        options.keeps_ledger = false;
-        options.reads_checkpoints = false;
+        let options = Options {
+            memory_limit_bytes: Some(MEMORY_BYTES),
+            // These members have neither files nor connections.
+            keeps_ledger: false,
+            reads_checkpoints: false,
+            ..Options::default()
+        };
 
         let boot = Boot::Fresh(Start::New(bootstrap(name)));
         let node =

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, KeyValue, LeaseId, LogIndex, MemberId};
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use holdfast_core::internal::codec::Encoder;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
 use holdfast_core::request::Member;
@@ -189,7 +189,7 @@ pub fn events(input: &[u8]) -> String {
             let again = response.encode_to_vec();
             assert_eq!(again.len(), response.encoded_len());
             assert_eq!(pb::WatchResponse::decode(&again[..]).as_ref(), Ok(&response));
-            let shape = |event: &Event| (event.kind, event.prev_kv.is_some());
+            let shape = |event: &WatchEvent| (event.kind, event.prev_kv.is_some());
             format!("{:?}", response.events.iter().take(3).map(shape).collect::<Vec<_>>())
         }
         Err(error) => without_numbers(error),
@@ -206,8 +206,8 @@ pub fn events_seeds() -> Vec<Vec<u8>> {
         lease: LeaseId(7),
     };
     let events = vec![
-        Event { kind: EventKind::Put, kv: kv(1), prev_kv: None },
-        Event { kind: EventKind::Delete, kv: kv(2), prev_kv: Some(kv(1)) },
+        WatchEvent { kind: EventKind::Put, kv: kv(1), prev_kv: None },
+        WatchEvent { kind: EventKind::Delete, kv: kv(2), prev_kv: Some(kv(1)) },
     ];
     let header = Some(pb::ResponseHeader { revision: 3, ..Default::default() });
     let response =

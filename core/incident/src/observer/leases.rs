@@ -10,7 +10,7 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::EndedLease;
 use holdfast_core::{Credentials, Node};
 
-use crate::event::{Id, LeaseEnd, Renewals, TimelineEvent, shortened};
+use crate::event::{Event, Id, LeaseEnd, Renewals, shortened};
 
 /// The number of expired leases for which a later renewal is recorded.
 const EXPIRED_MAX: usize = 4096;
@@ -61,8 +61,8 @@ enum State {
 }
 
 impl ObservedHolder {
-    fn renewals(&self, lease: LeaseId, now_ms: i64) -> TimelineEvent {
-        TimelineEvent::Renewals(Renewals {
+    fn renewals(&self, lease: LeaseId, now_ms: i64) -> Event {
+        Event::Renewals(Renewals {
             lease: lease.0,
             address: self.address.map_or(String::new(), |address| address.to_string()),
             user: self.user.to_string(),
@@ -106,7 +106,7 @@ impl ObservedHolders {
         now_ms: i64,
         address: Option<IpAddr>,
         credentials: &Credentials,
-    ) -> Option<TimelineEvent> {
+    ) -> Option<Event> {
         let holder = self.holder(node, lease)?;
         holder.tried_ms.get_or_insert(now_ms);
         if holder.state == State::Expired {
@@ -122,7 +122,7 @@ impl ObservedHolders {
     }
 
     /// A renewal has succeeded. Returns an event for the first one of a client, since memory does not survive a crash.
-    pub fn on_renewal(&mut self, lease: LeaseId, now_ms: i64) -> Option<TimelineEvent> {
+    pub fn on_renewal(&mut self, lease: LeaseId, now_ms: i64) -> Option<Event> {
         let holder = self.leases.get_mut(&lease).filter(|holder| holder.state != State::Expired)?;
         holder.interval_ms = holder.confirmed_ms.replace(now_ms).map(|before_ms| now_ms - before_ms);
         holder.tried_ms = None;
@@ -138,7 +138,7 @@ impl ObservedHolders {
     }
 
     /// Returns the events for the end of a lease. A revocation that deletes no key has none.
-    pub fn on_end(&mut self, ended: &EndedLease, now_ms: i64) -> impl Iterator<Item = TimelineEvent> + use<> {
+    pub fn on_end(&mut self, ended: &EndedLease, now_ms: i64) -> impl Iterator<Item = Event> + use<> {
         let holder = self.leases.remove(&ended.id).unwrap_or_default();
         if self.leases.capacity() > 8 * self.leases.len().max(EXPIRED_MAX) {
             self.leases.shrink_to_fit();
@@ -157,7 +157,7 @@ impl ObservedHolders {
             forwarded: holder.forwarded.map(|(member, at_ms)| (member, now_ms - at_ms)),
         });
         let renewals = (ended.has_expired && holder.has_client()).then(|| holder.renewals(ended.id, now_ms));
-        renewals.into_iter().chain(end.map(TimelineEvent::LeaseEnded))
+        renewals.into_iter().chain(end.map(Event::LeaseEnded))
     }
 
     fn remember_expiry(&mut self, lease: LeaseId) {
@@ -173,14 +173,13 @@ impl ObservedHolders {
     }
 
     /// Forgets the leases that a snapshot has ended, and returns what was seen of their holders, ordered by lease.
-    pub fn take_vanished(&mut self, node: &Node, now_ms: i64) -> Vec<TimelineEvent> {
+    pub fn take_vanished(&mut self, node: &Node, now_ms: i64) -> Vec<Event> {
         let has_vanished = |lease: &LeaseId, holder: &mut Box<ObservedHolder>| {
             holder.state != State::Expired && !node.state().leases.exists(*lease)
         };
         let vanished = self.leases.extract_if(has_vanished).filter(|(_, holder)| holder.has_client());
-        let mut events: Vec<TimelineEvent> =
-            vanished.map(|(lease, holder)| holder.renewals(lease, now_ms)).collect();
-        events.sort_by_key(TimelineEvent::lease);
+        let mut events: Vec<Event> = vanished.map(|(lease, holder)| holder.renewals(lease, now_ms)).collect();
+        events.sort_by_key(Event::lease);
         events
     }
 }

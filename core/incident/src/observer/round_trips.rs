@@ -1,6 +1,6 @@
 //! Finds the times in which the link to a member is slow, from the probes that its connection sends every second.
 
-use crate::event::{Id, TimelineEvent};
+use crate::event::{Event, Id};
 
 /// The interval between two probes. A link may have become slow this long before the first slow probe was sent.
 const PROBE_MS: i64 = 1000;
@@ -29,13 +29,7 @@ struct Slowness {
 
 impl ObservedRoundTrips {
     /// The response to a probe has arrived. `slow_ms`: the shortest round trip that counts as slow.
-    pub fn on_response(
-        &mut self,
-        member: Id,
-        now_ms: i64,
-        took_ms: i64,
-        slow_ms: i64,
-    ) -> [Option<TimelineEvent>; 2] {
+    pub fn on_response(&mut self, member: Id, now_ms: i64, took_ms: i64, slow_ms: i64) -> [Option<Event>; 2] {
         // A recorded round trip is right within a factor of one and a half.
         let differs =
             |slow: &mut Slowness| 2 * took_ms.max(slow.round_trip_ms) > 3 * took_ms.min(slow.round_trip_ms);
@@ -48,20 +42,20 @@ impl ObservedRoundTrips {
         let begun = before.filter(|before| self.slow.is_none() && is_slow(before)).map(|before| {
             let since_ms = before.at_ms - before.took_ms - PROBE_MS;
             self.slow = Some(Slowness { since_ms, round_trip_ms: took_ms });
-            TimelineEvent::SlowLink { member, ms: now_ms - since_ms, round_trip_ms: took_ms }
+            Event::SlowLink { member, ms: now_ms - since_ms, round_trip_ms: took_ms }
         });
         [ended, begun]
     }
 
-    pub fn on_tick(&mut self, member: Id, now_ms: i64) -> Option<TimelineEvent> {
+    pub fn on_tick(&mut self, member: Id, now_ms: i64) -> Option<Event> {
         self.latest.take_if(|latest| now_ms - latest.at_ms > RESPONSE_MS_MAX)?;
         self.slow.take().map(|slow| slow.end(member, now_ms))
     }
 }
 
 impl Slowness {
-    fn end(self, member: Id, now_ms: i64) -> TimelineEvent {
-        TimelineEvent::SlowLinkEnded { member, ms: now_ms - self.since_ms, round_trip_ms: self.round_trip_ms }
+    fn end(self, member: Id, now_ms: i64) -> Event {
+        Event::SlowLinkEnded { member, ms: now_ms - self.since_ms, round_trip_ms: self.round_trip_ms }
     }
 }
 
@@ -70,7 +64,7 @@ mod tests {
     use super::*;
 
     /// The events for responses, each with its time and its round trip.
-    fn events(responses: &[(i64, i64)]) -> Vec<TimelineEvent> {
+    fn events(responses: &[(i64, i64)]) -> Vec<Event> {
         let mut link = ObservedRoundTrips::default();
         responses
             .iter()
@@ -86,8 +80,8 @@ mod tests {
 
     #[test]
     fn slow_link_is_recorded_once_with_its_beginning_and_its_end() {
-        let begun = TimelineEvent::SlowLink { member: 7, ms: 5000, round_trip_ms: 3000 };
-        let ended = TimelineEvent::SlowLinkEnded { member: 7, ms: 7000, round_trip_ms: 3000 };
+        let begun = Event::SlowLink { member: 7, ms: 5000, round_trip_ms: 3000 };
+        let ended = Event::SlowLinkEnded { member: 7, ms: 7000, round_trip_ms: 3000 };
         assert_eq!(events(&[(1001, 1), (5000, 3000), (6000, 3000), (7100, 3100), (8000, 1)]), [begun, ended]);
     }
 }

@@ -30,9 +30,6 @@ fn run_that_ends_between_two_ticks_records_its_members() {
     entries.extend(observer.take_entries());
 
     let [.., listed, stopped] = &entries[..] else { panic!("{entries:?}") };
-    assert!(
-        matches!(&listed.event, TimelineEvent::Members { members } if members[0].name == "n1"),
-        "{entries:?}"
-    );
-    assert_eq!(stopped.event, TimelineEvent::Stopped { failure: None });
+    assert!(matches!(&listed.event, Event::Members { members } if members[0].name == "n1"), "{entries:?}");
+    assert_eq!(stopped.event, Event::Stopped { failure: None });
 }

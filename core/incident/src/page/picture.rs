@@ -1,7 +1,7 @@
 //! The picture of an answer: a lane for each member, and one for the lease.
 
 use super::lanes::{Bar, Lane, Picture, Tone};
-use crate::event::{Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, TimelineEntry};
 use crate::incident::{Incident, Names};
 use crate::trouble::{self, Trouble, TroubleCause};
 use crate::why::{Subject, What};
@@ -47,8 +47,8 @@ pub fn of(incident: &Incident, subject: &Subject) -> Picture {
 fn role_bars(incident: &Incident, names: &Names, member: Id, troubles: &[&Trouble]) -> Option<Vec<Bar>> {
     let changes =
         incident.timeline(member)?.entries.iter().filter_map(|TimelineEntry { at_ms, event }| match event {
-            TimelineEvent::Leader { leader, .. } => Some((*at_ms, *leader)),
-            TimelineEvent::Started(_) => Some((*at_ms, None)),
+            Event::Leader { leader, .. } => Some((*at_ms, *leader)),
+            Event::Started(_) => Some((*at_ms, None)),
             _ => None,
         });
     let changes: Vec<(i64, Option<Id>)> = changes.collect();

@@ -1,7 +1,7 @@
 //! The steps of an incident, in the words that a person would write.
 
 use super::{AFTERMATH_MS_MAX, IncidentKind, LEAD_MS, orders_elections};
-use crate::event::{HandOverReason, Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, HandOverReason, Id, TimelineEntry};
 use crate::go_client::{reconnection_ms, renewal_interval_ms};
 use crate::incident::Incident;
 use crate::trouble::{self, ONGOING, Trouble, TroubleCause};
@@ -126,11 +126,8 @@ impl<'a> Steps<'a> {
     /// The changes of the leader that no fault of the scenario causes. Each prolongs the lease.
     fn add_handovers(&mut self, subject: &Subject) {
         for (_, TimelineEntry { at_ms, event }) in self.incident.merged(subject.from_ms, subject.at_ms) {
-            let TimelineEvent::HandedOver {
-                to,
-                reason: HandOverReason::Request | HandOverReason::Shutdown,
-                ..
-            } = event
+            let Event::HandedOver { to, reason: HandOverReason::Request | HandOverReason::Shutdown, .. } =
+                event
             else {
                 continue;
             };
@@ -294,7 +291,7 @@ impl<'a> Steps<'a> {
     /// Whether the replay must hide the end of a leader from the others, as a power loss does.
     fn is_silent(&self, trouble: &Trouble) -> bool {
         let is_evidence = |entry: &TimelineEntry| {
-            matches!(entry.event, TimelineEvent::LeaderEnded { member } | TimelineEvent::LeaderDisconnected { member }
+            matches!(entry.event, Event::LeaderEnded { member } | Event::LeaderDisconnected { member }
                 if member == trouble.member)
                 && trouble.overlaps(entry.at_ms, entry.at_ms)
         };

@@ -1,7 +1,7 @@
 //! Tells slow links from those that lose messages. When a link becomes slow, nothing arrives for a while either.
 
 use super::{Trouble, TroubleCause, spread_ms};
-use crate::event::{Id, TimelineEntry, TimelineEvent};
+use crate::event::{Event, Id, TimelineEntry};
 use crate::incident::{Incident, Timeline};
 
 /// A connection ends after this time without data, so a longer silence is no delay.
@@ -22,16 +22,14 @@ pub fn measured(timeline: &Timeline, until_ms: i64) -> Vec<Trouble> {
         timeline.entries.iter().filter(|entry| entry.event.lease().is_none())
     {
         match *event {
-            TimelineEvent::SlowLink { member, ms, round_trip_ms } => {
+            Event::SlowLink { member, ms, round_trip_ms } => {
                 open.push(slow(member, at_ms - ms, until_ms, round_trip_ms))
             }
-            TimelineEvent::SlowLinkEnded { member, ms, round_trip_ms } => {
+            Event::SlowLinkEnded { member, ms, round_trip_ms } => {
                 open.retain(|it| it.peer != Some(member));
                 ended.push(slow(member, at_ms - ms, *at_ms, round_trip_ms));
             }
-            TimelineEvent::Started(_) => {
-                ended.extend(open.drain(..).map(|it| Trouble { until_ms: last_ms, ..it }))
-            }
+            Event::Started(_) => ended.extend(open.drain(..).map(|it| Trouble { until_ms: last_ms, ..it })),
             _ => {}
         }
         last_ms = *at_ms;

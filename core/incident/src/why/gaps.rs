@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::event::{Id, TimelineEvent};
+use crate::event::{Event, Id};
 use crate::forced::{self, ForcedStart};
 use crate::incident::{Incident, Timeline};
 use crate::trouble::{dropped_until, is_known};
@@ -29,7 +29,7 @@ pub fn gaps(incident: &Incident, since_ms: i64, needs_leases: bool) -> Vec<Strin
     for timeline in &incident.timelines {
         let name = names.of(timeline.member);
         let dropped = timeline.entries.iter().filter(|entry| match entry.event {
-            TimelineEvent::Dropped { of_leases } => entry.at_ms >= since_ms && (needs_leases || !of_leases),
+            Event::Dropped { of_leases } => entry.at_ms >= since_ms && (needs_leases || !of_leases),
             _ => false,
         });
         if let Some(until_ms) = dropped.map(|entry| entry.at_ms).max() {
@@ -67,7 +67,7 @@ pub fn breaks(incident: &Incident, since_ms: i64) -> Vec<String> {
     });
     let with_older_data =
         |timeline: &Timeline| match timeline.entries.first().map(|first| (first.at_ms, &first.event)) {
-            Some((at_ms, TimelineEvent::Started(run)))
+            Some((at_ms, Event::Started(run)))
                 if run.founds_cluster == Some(false) && dropped_until(timeline) == 0 =>
             {
                 Some(at_ms)
@@ -87,7 +87,7 @@ pub fn breaks(incident: &Incident, since_ms: i64) -> Vec<String> {
 
 /// When the cluster has begun without data, if a timeline shows that.
 pub fn founded_ms(incident: &Incident) -> Option<i64> {
-    let founds = |event: &TimelineEvent| matches!(event, TimelineEvent::Started(run) if run.founds_cluster == Some(true));
+    let founds = |event: &Event| matches!(event, Event::Started(run) if run.founds_cluster == Some(true));
     incident.entries().filter(|(_, entry)| founds(&entry.event)).map(|(_, entry)| entry.at_ms).min()
 }
 
@@ -96,10 +96,10 @@ pub fn begin_ms(incident: &Incident) -> Option<i64> {
     let of_timeline = |timeline: &Timeline| {
         let first = timeline.entries.first()?;
         let first_term = timeline.entries.iter().find_map(|entry| match entry.event {
-            TimelineEvent::Leader { term, leader: Some(_) } => Some(term),
+            Event::Leader { term, leader: Some(_) } => Some(term),
             _ => None,
         });
-        let founds_cluster = matches!(&first.event, TimelineEvent::Started(run)
+        let founds_cluster = matches!(&first.event, Event::Started(run)
             if run.founds_cluster.unwrap_or(first_term.is_none_or(|term| term <= FIRST_TERM)));
         Some(dropped_until(timeline).max(if founds_cluster { 0 } else { first.at_ms }))
     };
@@ -109,7 +109,7 @@ pub fn begin_ms(incident: &Incident) -> Option<i64> {
 /// The members since a time that have left the cluster, and whose timelines were therefore not requested.
 pub fn former_members(incident: &Incident, since_ms: i64) -> BTreeSet<Id> {
     let later = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        TimelineEvent::Members { members } if entry.at_ms >= since_ms => Some(members),
+        Event::Members { members } if entry.at_ms >= since_ms => Some(members),
         _ => None,
     });
     let listed = incident.members_at(since_ms).iter().chain(later.flatten());
@@ -123,7 +123,7 @@ pub fn unknown_voters(incident: &Incident, from_ms: i64, until_ms: i64, needs_le
     let lacks_leases = |id: Id| {
         let mut entries = incident.timeline(id).into_iter().flat_map(|timeline| &timeline.entries);
         needs_leases
-            && entries.any(|it| it.event == TimelineEvent::Dropped { of_leases: true } && it.at_ms >= from_ms)
+            && entries.any(|it| it.event == Event::Dropped { of_leases: true } && it.at_ms >= from_ms)
     };
     let unknown_at = |at_ms: i64| {
         let voters = incident.members_at(at_ms).iter().filter(|peer| !peer.is_learner);

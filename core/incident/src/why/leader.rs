@@ -6,7 +6,7 @@ use super::gaps::{begin_ms, gaps, unknown_voters};
 use super::outage::{Outage, is_absence};
 use super::remedy::{ONE_AT_A_TIME, remedy};
 use super::{Subject, What, WhyAnswer, downed};
-use crate::event::{CampaignReason, HandOverReason, Id, TimelineEntry, TimelineEvent, is_about_certificate};
+use crate::event::{CampaignReason, Event, HandOverReason, Id, TimelineEntry, is_about_certificate};
 use crate::forced::{self, ForcedStart, without_forks};
 use crate::incident::Incident;
 use crate::trouble::{self, ONGOING, Trouble, TroubleCause};
@@ -59,18 +59,15 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
         for TimelineEntry { at_ms, event } in &timeline.entries {
             if matches!(
                 event,
-                TimelineEvent::Leader { .. }
-                    | TimelineEvent::Started(_)
-                    | TimelineEvent::Stopped { .. }
-                    | TimelineEvent::Removed
+                Event::Leader { .. } | Event::Started(_) | Event::Stopped { .. } | Event::Removed
             ) && let Some(term) = followed.take()
             {
-                let by_own_end = !matches!(event, TimelineEvent::Leader { .. });
+                let by_own_end = !matches!(event, Event::Leader { .. });
                 left.entry(term)
                     .or_default()
                     .insert(timeline.member, Departure { at_ms: *at_ms, by_own_end });
             }
-            if let TimelineEvent::Leader { term, leader: Some(member) } = *event {
+            if let Event::Leader { term, leader: Some(member) } = *event {
                 let new = Leadership { member, term, from_ms: *at_ms, until_ms: ONGOING, end: End::Seen };
                 let known = by_term.entry(term).or_insert(new);
                 known.from_ms = known.from_ms.min(*at_ms);
@@ -204,7 +201,7 @@ fn outage(
     let own = blamed.iter().rfind(|it| it.member == lost.member && is_absence(it))?;
     let next_ms = next.map_or(incident.until_ms, |next| next.from_ms);
     let follows_again = |it: &Trouble| {
-        let follows = TimelineEvent::Leader { term: lost.term, leader: Some(lost.member) };
+        let follows = Event::Leader { term: lost.term, leader: Some(lost.member) };
         incident.entries().any(|(member, entry)| {
             member == it.member && entry.at_ms >= it.until_ms && entry.event == follows
         })
@@ -249,7 +246,7 @@ fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_m
     }
 
     incident.entries().find_map(|(own, entry)| {
-        let TimelineEvent::Disconnected { member, why } = &entry.event else { return None };
+        let Event::Disconnected { member, why } = &entry.event else { return None };
         let is_of_link = |it: &Trouble| {
             it.other_end(own) == Some(*member) && it.overlaps(entry.at_ms, entry.at_ms + election_ms)
         };
@@ -280,12 +277,10 @@ fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> WhyAnswer {
     let name = incident.names().of(member);
     let since = date_and_time(from_ms);
     let still_follows = |timeline: &crate::Timeline| {
-        let last = timeline
-            .entries
-            .iter()
-            .rfind(|it| matches!(it.event, TimelineEvent::Leader { .. } | TimelineEvent::Started(_)));
+        let last =
+            timeline.entries.iter().rfind(|it| matches!(it.event, Event::Leader { .. } | Event::Started(_)));
         timeline.clock_ahead_ms.is_some()
-            && last.is_some_and(|it| it.event == TimelineEvent::Leader { term, leader: Some(member) })
+            && last.is_some_and(|it| it.event == Event::Leader { term, leader: Some(member) })
     };
     let sentence = match (begin, incident.timelines.iter().any(still_follows)) {
         (None, true) => format!("No leader was lost. {name} has led since {since}."),
@@ -353,7 +348,7 @@ fn succession(
 
 /// When a follower has first found the port of its leader closed, up to `until_ms`.
 fn seen_to_end_ms(incident: &Incident, lost: Leadership, until_ms: i64) -> Option<i64> {
-    first_evidence_ms(incident, lost, &TimelineEvent::LeaderEnded { member: lost.member }, until_ms)
+    first_evidence_ms(incident, lost, &Event::LeaderEnded { member: lost.member }, until_ms)
 }
 
 /// Whether the process that has led has itself seen a later term.
@@ -361,8 +356,8 @@ fn has_survived(incident: &Incident, lost: Leadership) -> bool {
     let entries = incident.timeline(lost.member).into_iter().flat_map(|timeline| &timeline.entries);
     let later = entries.filter(|entry| entry.at_ms > lost.from_ms).map(|entry| &entry.event);
     later
-        .take_while(|event| !matches!(event, TimelineEvent::Started(_)))
-        .any(|event| matches!(event, TimelineEvent::Leader { term, .. } if *term > lost.term))
+        .take_while(|event| !matches!(event, Event::Started(_)))
+        .any(|event| matches!(event, Event::Leader { term, .. } if *term > lost.term))
 }
 
 /// Whether the others have dropped a leader from their members when its leadership ended.
@@ -372,12 +367,7 @@ fn was_removed(incident: &Incident, lost: Leadership) -> bool {
         && !voters(incident, lost.until_ms + 2 * heartbeat_ms).contains(&lost.member)
 }
 
-fn first_evidence_ms(
-    incident: &Incident,
-    lost: Leadership,
-    event: &TimelineEvent,
-    until_ms: i64,
-) -> Option<i64> {
+fn first_evidence_ms(incident: &Incident, lost: Leadership, event: &Event, until_ms: i64) -> Option<i64> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let span = lost.from_ms.max(lost.until_ms - election_ms)..=until_ms;
     let evidence = incident.entries().filter(|(_, entry)| entry.event == *event);
@@ -429,7 +419,7 @@ fn explain(
     }
     answer.blame(incident, lost.member, &blamed);
 
-    let disconnection = TimelineEvent::LeaderDisconnected { member: lost.member };
+    let disconnection = Event::LeaderDisconnected { member: lost.member };
     if answer.causes.is_empty() && was_removed(incident, lost) {
         answer.causes.push(TroubleCause::Removed);
         answer.sentences.push(REMOVED.to_owned());
@@ -458,20 +448,20 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, Str
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let is_recent = |entry: &&TimelineEntry| {
         // A member that shuts down waits for its successors for two election timeouts.
-        let is_shutdown =
-            matches!(entry.event, TimelineEvent::HandedOver { reason: HandOverReason::Shutdown, .. });
+        let is_shutdown = matches!(entry.event, Event::HandedOver { reason: HandOverReason::Shutdown, .. });
         let election_count = if is_shutdown { 3 } else { 2 };
         (entry.at_ms - lost.until_ms).abs() <= election_count * election_ms
     };
     let mut entries = incident.timeline(lost.member)?.entries.iter().filter(is_recent);
 
     // The successors of earlier handovers have not taken over.
-    let is_handover = |entry: &&TimelineEntry| matches!(entry.event, TimelineEvent::HandedOver { term, .. } if term == lost.term);
+    let is_handover =
+        |entry: &&TimelineEntry| matches!(entry.event, Event::HandedOver { term, .. } if term == lost.term);
     let last_handover = entries.clone().rfind(is_handover);
     let next = leaderships(incident).into_iter().find(|next| next.term > lost.term);
 
     entries.find_map(|entry| match entry.event {
-        TimelineEvent::HandedOver { to, reason, .. } if Some(entry) == last_handover => {
+        Event::HandedOver { to, reason, .. } if Some(entry) == last_handover => {
             let cause = match reason {
                 HandOverReason::Request => TroubleCause::Transfer,
                 HandOverReason::Shutdown => TroubleCause::Shutdown,
@@ -491,7 +481,7 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, Str
             };
             Some((cause, sentence))
         }
-        TimelineEvent::Removed => Some((TroubleCause::Removed, REMOVED.to_owned())),
+        Event::Removed => Some((TroubleCause::Removed, REMOVED.to_owned())),
         _ => None,
     })
 }
@@ -500,7 +490,7 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, Str
 fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadership) -> bool {
     let entries = incident.timeline(next.member).into_iter().flat_map(|timeline| &timeline.entries);
     let mut reasons = entries.filter_map(|entry| match entry.event {
-        TimelineEvent::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
+        Event::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
         _ => None,
     });
     reasons.next_back() == Some(CampaignReason::Timeout)
@@ -508,7 +498,7 @@ fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadershi
 
 /// The member to which a leader without a timeline has handed over.
 fn asked_to_lead(incident: &Incident, lost: Leadership) -> Option<Id> {
-    let campaign = TimelineEvent::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
+    let campaign = Event::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
     let found = incident.entries().find(|(_, entry)| entry.event == campaign);
     found.map(|(member, _)| member).filter(|_| !trouble::is_known(incident, lost.member, lost.until_ms))
 }
@@ -562,8 +552,8 @@ mod tests {
 
     /// Member 1 hands over to member 2, which has these campaigns, and leads soon after.
     fn answer_after(campaigns: &[CampaignReason]) -> String {
-        let leads = |term, member| TimelineEvent::Leader { term, leader: Some(member) };
-        let handover = TimelineEvent::HandedOver { term: 2, to: 2, reason: HandOverReason::Shutdown };
+        let leads = |term, member| Event::Leader { term, leader: Some(member) };
+        let handover = Event::HandedOver { term: 2, to: 2, reason: HandOverReason::Shutdown };
         let of_old = vec![
             TimelineEntry::new(1000, leads(2, 1)),
             TimelineEntry::new(9000, handover),
@@ -572,9 +562,7 @@ mod tests {
 
         let mut of_new = vec![TimelineEntry::new(1000, leads(2, 1))];
         of_new.extend(
-            campaigns
-                .iter()
-                .map(|&reason| TimelineEntry::new(9100, TimelineEvent::Campaign { term: 3, reason })),
+            campaigns.iter().map(|&reason| TimelineEntry::new(9100, Event::Campaign { term: 3, reason })),
         );
         of_new.push(TimelineEntry::new(9200, leads(3, 2)));
 

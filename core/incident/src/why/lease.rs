@@ -9,7 +9,7 @@ use super::leader::leaderships;
 use super::outage::Outage;
 use super::remedy::remedy;
 use super::{Subject, What, WhyAnswer, downed};
-use crate::event::{Id, LeaseEnd, Renewals, TimelineEvent};
+use crate::event::{Event, Id, LeaseEnd, Renewals};
 use crate::forced::without_forks;
 use crate::go_client::{renewal_interval_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
@@ -59,12 +59,12 @@ pub struct HolderEvidence {
 pub fn latest_expiry(incident: &Incident) -> Option<i64> {
     let incident = &*without_forks(incident);
     let renewed = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        TimelineEvent::Renewals(seen) if seen.is_renewed => Some(seen.lease),
+        Event::Renewals(seen) if seen.is_renewed => Some(seen.lease),
         _ => None,
     });
     let renewed: BTreeSet<i64> = renewed.collect();
     let expiries = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        TimelineEvent::LeaseEnded(end) if end.has_expired && entry.at_ms >= incident.since_ms => Some(end),
+        Event::LeaseEnded(end) if end.has_expired && entry.at_ms >= incident.since_ms => Some(end),
         _ => None,
     });
     expiries
@@ -76,7 +76,7 @@ pub fn latest_expiry(incident: &Incident) -> Option<i64> {
 pub fn ended_leases(incident: &Incident) -> Vec<LeaseEnd> {
     let incident = without_forks(incident);
     let ends = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        TimelineEvent::LeaseEnded(end) => Some(end.clone()),
+        Event::LeaseEnded(end) => Some(end.clone()),
         _ => None,
     });
     let mut ends: Vec<LeaseEnd> = ends.collect();
@@ -88,7 +88,7 @@ pub fn ended_leases(incident: &Incident) -> Vec<LeaseEnd> {
 /// The ends of a lease that members have recorded, each with its time.
 fn ends(incident: &Incident, id: i64) -> impl Iterator<Item = (i64, &LeaseEnd)> + Clone {
     incident.entries().filter_map(move |(_, entry)| match &entry.event {
-        TimelineEvent::LeaseEnded(end) if end.lease == id => Some((entry.at_ms, end)),
+        Event::LeaseEnded(end) if end.lease == id => Some((entry.at_ms, end)),
         _ => None,
     })
 }
@@ -193,7 +193,7 @@ impl Expiry<'_> {
         };
         let seen: Vec<(Id, i64, &Renewals)> = (incident.entries())
             .filter_map(|(member, entry)| match &entry.event {
-                TimelineEvent::Renewals(seen) if seen.lease == end.lease && entry.at_ms > since_ms => {
+                Event::Renewals(seen) if seen.lease == end.lease && entry.at_ms > since_ms => {
                     (!is_of_later_grant(entry.at_ms, seen)).then_some((member, entry.at_ms, seen))
                 }
                 _ => None,

@@ -2,7 +2,7 @@
 
 use super::WhyAnswer;
 use super::gaps::former_members;
-use crate::event::{Id, TimelineEvent};
+use crate::event::{Event, Id};
 use crate::go_client::{reconnection_ms, ttl_to_outlast_s};
 use crate::incident::Incident;
 use crate::trouble::{ONGOING, Trouble, TroubleCause};
@@ -138,8 +138,7 @@ impl WhyAnswer {
         for timeline in
             incident.timelines.iter().filter(|it| members.clone().any(|member| member == it.member))
         {
-            let starts =
-                timeline.entries.iter().filter(|entry| matches!(entry.event, TimelineEvent::Started(_)));
+            let starts = timeline.entries.iter().filter(|entry| matches!(entry.event, Event::Started(_)));
             let restarts: Vec<i64> =
                 starts.skip(1).map(|it| it.at_ms).filter(|it| (it - at_ms).abs() <= LOOP_MS).collect();
             if let [first_ms, .., last_ms] = restarts[..]

@@ -72,8 +72,8 @@ fn plain(kv: &base::KeyValue) -> PlainKeyValue {
 
 fn response() -> WatchResponse {
     let events = vec![
-        Event { kind: EventKind::Put, kv: kv("a", "1", 7, -1), prev_kv: Some(kv("a", "", 1, 0)) },
-        Event { kind: EventKind::Delete, kv: kv("b", &"x".repeat(300), 1 << 40, 9), prev_kv: None },
+        WatchEvent { kind: EventKind::Put, kv: kv("a", "1", 7, -1), prev_kv: Some(kv("a", "", 1, 0)) },
+        WatchEvent { kind: EventKind::Delete, kv: kv("b", &"x".repeat(300), 1 << 40, 9), prev_kv: None },
     ];
     WatchResponse {
         header: Some(ResponseHeader { cluster_id: u64::MAX, member_id: 2, revision: 300, raft_term: 4 }),

@@ -1,7 +1,7 @@
 use futures_util::{FutureExt, StreamExt};
 use holdfast_api::proto::etcdserverpb::{PutResponse, ResponseHeader};
 use holdfast_core::base;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 
 use super::*;
 
@@ -45,9 +45,9 @@ fn txn(values: &[usize]) -> TxnResponse {
 fn watch(values: &[usize]) -> WatchResponse {
     let event = |(version, bytes): (usize, &usize)| {
         let (kv, prev_kv) = (key_value(version, *bytes), (version % 2 == 0).then(|| key_value(version, 5)));
-        Event { kind: if version % 3 == 0 { EventKind::Delete } else { EventKind::Put }, kv, prev_kv }
+        WatchEvent { kind: if version % 3 == 0 { EventKind::Delete } else { EventKind::Put }, kv, prev_kv }
     };
-    let events: Vec<Event> = values.iter().enumerate().map(event).collect();
+    let events: Vec<WatchEvent> = values.iter().enumerate().map(event).collect();
     WatchResponse { header: header(), watch_id: 4, events: Arc::new(events).into(), ..Default::default() }
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use holdfast_api::clock::WallClock;
 use holdfast_core::base::{ClusterId, KeyValue, LeaseId, MemberId, WatchId};
-use holdfast_core::boundary::{self, Event, EventKind};
+use holdfast_core::boundary::{self, EventKind, WatchEvent};
 use holdfast_core::request::Credentials;
 use pb::watch_request::RequestUnion;
 use prost::Message;
@@ -13,7 +13,7 @@ use tonic::codec::Codec;
 use super::*;
 use crate::core_handle::{Inbound, ServerInfo};
 
-fn event(key: usize, value_bytes: usize) -> Event {
+fn event(key: usize, value_bytes: usize) -> WatchEvent {
     let kv = KeyValue {
         key: Arc::from(format!("k{key}").as_bytes()),
         value: Bytes::from(vec![b'v'; value_bytes]),
@@ -22,11 +22,12 @@ fn event(key: usize, value_bytes: usize) -> Event {
         version: 1,
         lease: LeaseId(0),
     };
-    Event { kind: EventKind::Put, kv, prev_kv: None }
+    WatchEvent { kind: EventKind::Put, kv, prev_kv: None }
 }
 
 fn response(value_bytes: &[usize]) -> pb::WatchResponse {
-    let events: Vec<Event> = value_bytes.iter().enumerate().map(|(key, &bytes)| event(key, bytes)).collect();
+    let events: Vec<WatchEvent> =
+        value_bytes.iter().enumerate().map(|(key, &bytes)| event(key, bytes)).collect();
     pb::WatchResponse {
         header: Some(pb::ResponseHeader { revision: 9, ..pb::ResponseHeader::default() }),
         watch_id: 5,
@@ -50,7 +51,7 @@ fn fragments_are_smaller_than_the_limit_and_complete() {
         assert_eq!(chunk.watch_id, 5);
         assert_eq!(chunk.header, response.header);
     }
-    let events: Vec<Event> = chunks.iter().flat_map(|chunk| chunk.events.to_vec()).collect();
+    let events: Vec<WatchEvent> = chunks.iter().flat_map(|chunk| chunk.events.to_vec()).collect();
     assert_eq!(events, response.events.to_vec());
     let fragments: Vec<bool> = chunks.iter().map(|chunk| chunk.fragment).collect();
     assert_eq!(fragments, [true, true, true, true, true, true, false]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_client::CallError;
 use holdfast_incident::event::{CampaignReason, Run};
-use holdfast_incident::{TimelineEntry, TimelineEvent, words};
+use holdfast_incident::{Event, TimelineEntry, words};
 
 use super::etcd_move::EtcdMove;
 use super::findings::Findings;
@@ -76,7 +76,7 @@ impl MembersPast {
     pub fn runs(&self) -> impl Iterator<Item = (u64, &Run)> {
         self.timelines.iter().filter_map(|(id, entries)| {
             entries.iter().rev().find_map(|entry| match &entry.event {
-                TimelineEvent::Started(run) => Some((*id, &**run)),
+                Event::Started(run) => Some((*id, &**run)),
                 _ => None,
             })
         })
@@ -126,15 +126,15 @@ impl MembersPast {
             // A start of the observer begins with failed connections too, so only those count that had been open.
             let mut is_open = false;
             let losses = entries.iter().filter(|entry| match entry.event {
-                TimelineEvent::Started(_) => {
+                Event::Started(_) => {
                     is_open = false;
                     false
                 }
-                TimelineEvent::Reconnected { member } if member == id => {
+                Event::Reconnected { member } if member == id => {
                     is_open = true;
                     false
                 }
-                TimelineEvent::Disconnected { member, .. } if member == id => std::mem::take(&mut is_open),
+                Event::Disconnected { member, .. } if member == id => std::mem::take(&mut is_open),
                 _ => false,
             });
             // The first loss of a run has no reconnection before it.
@@ -196,14 +196,14 @@ impl MembersPast {
         let current_run = |id: u64| {
             let reading = overview.members.iter().find(|view| view.member.id == id)?.reading.as_ref().ok()?;
             let entries = self.timelines.get(&id).filter(|_| reading.status.leader != 0)?;
-            let start = entries.iter().rposition(|entry| matches!(entry.event, TimelineEvent::Started(_)))?;
+            let start = entries.iter().rposition(|entry| matches!(entry.event, Event::Started(_)))?;
             Some(&entries[start..])
         };
         let mut silent_since: BTreeMap<u64, i64> = BTreeMap::new();
         for entry in current_run(id)? {
             match entry.event {
-                TimelineEvent::Silent { member, ms } => drop(silent_since.insert(member, entry.at_ms - ms)),
-                TimelineEvent::Heard { member, .. } => drop(silent_since.remove(&member)),
+                Event::Silent { member, ms } => drop(silent_since.insert(member, entry.at_ms - ms)),
+                Event::Heard { member, .. } => drop(silent_since.remove(&member)),
                 _ => {}
             }
         }
@@ -231,14 +231,12 @@ impl MembersPast {
             let mut is_unplanned = false;
             for entry in entries {
                 match entry.event {
-                    TimelineEvent::Started(_) => (has_had_leader, is_unplanned) = (false, false),
-                    TimelineEvent::Leader { leader: Some(_), .. } => has_had_leader = true,
-                    TimelineEvent::Campaign { reason, .. } => {
+                    Event::Started(_) => (has_had_leader, is_unplanned) = (false, false),
+                    Event::Leader { leader: Some(_), .. } => has_had_leader = true,
+                    Event::Campaign { reason, .. } => {
                         is_unplanned = has_had_leader && reason == CampaignReason::Timeout;
                     }
-                    TimelineEvent::Elected { .. } if std::mem::take(&mut is_unplanned) => {
-                        times.push(entry.at_ms)
-                    }
+                    Event::Elected { .. } if std::mem::take(&mut is_unplanned) => times.push(entry.at_ms),
                     _ => {}
                 }
             }
@@ -261,12 +259,12 @@ fn restarts(entries: &[TimelineEntry]) -> Option<String> {
     let mut last_failure = None;
     for TimelineEntry { at_ms, event, .. } in entries {
         match event {
-            TimelineEvent::Started(_) => {
+            Event::Started(_) => {
                 let earlier_run = has_shut_down.replace(false);
                 starts.extend(earlier_run.map(|_| *at_ms));
                 crashes.extend((earlier_run == Some(false)).then_some(*at_ms));
             }
-            TimelineEvent::Stopped { failure } => {
+            Event::Stopped { failure } => {
                 has_shut_down = Some(failure.is_none());
                 last_failure = failure.as_ref().filter(|_| *at_ms >= -WINDOW_MS).or(last_failure);
             }

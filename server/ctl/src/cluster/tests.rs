@@ -8,7 +8,7 @@ use holdfast_api::proto::holdfast::v1::MemberReport;
 use holdfast_client::CallError;
 use holdfast_core::Status as Refusal;
 use holdfast_incident::event::{CampaignReason, Run};
-use holdfast_incident::{TimelineEntry, TimelineEvent};
+use holdfast_incident::{Event, TimelineEntry};
 
 use super::findings::{self, Findings};
 use super::hashes::{Round, Rounds};
@@ -220,22 +220,18 @@ fn timeline(text: &str) -> Vec<TimelineEntry> {
         let (letter, age_s) = word.split_at(1);
         let at_ms = -1000 * age_s.parse::<i64>().expect("a number");
         let events = match letter {
-            "s" => vec![TimelineEvent::Started(Box::default())],
-            "x" => vec![TimelineEvent::Stopped { failure: None }],
-            "f" => vec![TimelineEvent::Stopped { failure: Some("the disk is full".to_owned()) }],
-            "d" => vec![TimelineEvent::Disconnected { member: 3, why: String::new() }],
-            "r" => vec![TimelineEvent::Reconnected { member: 3 }],
-            "q" => vec![TimelineEvent::Silent { member: 3, ms: 800 }],
-            "h" => vec![TimelineEvent::Heard { member: 3, ms: 900 }],
+            "s" => vec![Event::Started(Box::default())],
+            "x" => vec![Event::Stopped { failure: None }],
+            "f" => vec![Event::Stopped { failure: Some("the disk is full".to_owned()) }],
+            "d" => vec![Event::Disconnected { member: 3, why: String::new() }],
+            "r" => vec![Event::Reconnected { member: 3 }],
+            "q" => vec![Event::Silent { member: 3, ms: 800 }],
+            "h" => vec![Event::Heard { member: 3, ms: 900 }],
             _ => {
                 let reason = if letter == "e" { CampaignReason::Timeout } else { CampaignReason::Transfer };
                 let votes = Vec::new();
-                let before = TimelineEvent::Leader { term: 1, leader: Some(2) };
-                vec![
-                    before,
-                    TimelineEvent::Campaign { term: 2, reason },
-                    TimelineEvent::Elected { term: 2, votes },
-                ]
+                let before = Event::Leader { term: 1, leader: Some(2) };
+                vec![before, Event::Campaign { term: 2, reason }, Event::Elected { term: 2, votes }]
             }
         };
         events.into_iter().map(move |event| TimelineEntry::new(at_ms, event))
@@ -295,9 +291,11 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
             );
             (id, Counters::parse(&metrics, 10_000_000).expect("it has the start"))
         };
-        let mut past = MembersPast::default();
-        past.counters = (1..).zip(uptimes_s).map(counters).collect();
-        past.missing = BTreeMap::from([1, 2, 3].map(|id| (id, TimelineLack::NotKept)));
+        let past = MembersPast {
+            counters: (1..).zip(uptimes_s).map(counters).collect(),
+            missing: BTreeMap::from([1, 2, 3].map(|id| (id, TimelineLack::NotKept))),
+            ..MembersPast::default()
+        };
         let findings = past.findings(&overview);
         assert_eq!((findings.problems.len(), findings.unchecked.len()), expected, "{case}: {findings:?}");
     }
@@ -315,10 +313,9 @@ fn watch_reports_a_cluster_that_has_lost_revisions() {
 #[test]
 fn settings_differ_only_between_current_runs_that_record_them() {
     let start = |election_ms, learners_max: Option<&str>| {
-        let mut run = Run::default();
-        run.election_ms = election_ms;
+        let mut run = Run { election_ms, ..Run::default() };
         run.settings.extend(learners_max.map(|count| ("max-learners".to_owned(), count.to_owned())));
-        TimelineEntry::new(0, TimelineEvent::Started(Box::new(run)))
+        TimelineEntry::new(0, Event::Started(Box::new(run)))
     };
     let mut past = MembersPast::default();
     past.timelines.insert(1, vec![start(1000, Some("2")), start(1000, Some("1"))]);

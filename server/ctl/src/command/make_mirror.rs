@@ -12,7 +12,7 @@ use holdfast_client::queue::op;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client, Config, tls};
 use holdfast_core::Status as Refusal;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use pb::request_op::Request as Op;
 
 use crate::cli::globals;
@@ -219,7 +219,7 @@ impl Mirror {
     }
 
     /// Copies the changes of each revision in one transaction, unless there are more than `ops_max`.
-    async fn copy_events(&self, events: &[Event]) -> Result<(), CallError> {
+    async fn copy_events(&self, events: &[WatchEvent]) -> Result<(), CallError> {
         let mut ops = Vec::new();
         let mut revision = 0;
         for event in events {

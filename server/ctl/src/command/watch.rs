@@ -9,7 +9,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::Client;
 use holdfast_client::keys::prefix_range;
 use holdfast_client::watch::{WatchUpdate, Watcher};
-use holdfast_core::boundary::Event;
+use holdfast_core::boundary::WatchEvent;
 use tokio::sync::broadcast;
 
 use super::argify::argify;
@@ -162,7 +162,7 @@ async fn show(update: &WatchUpdate, printer: Printer, command: &[OsString]) -> C
 }
 
 /// Runs the command with the event in its environment.
-async fn run(command: &[OsString], update: &WatchUpdate, event: &Event) -> CommandResult {
+async fn run(command: &[OsString], update: &WatchUpdate, event: &WatchEvent) -> CommandResult {
     let revision = update.header.map_or(0, |header| header.revision);
     let status = tokio::process::Command::new(&command[0])
         .args(&command[1..])

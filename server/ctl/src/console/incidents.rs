@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::Utc;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::CallError;
-use holdfast_incident::{Incident, TimelineEvent, page, why, words};
+use holdfast_incident::{Event, Incident, page, why, words};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -97,7 +97,7 @@ pub async fn expiries(console: &Console) -> Answer {
     let mut listed = BTreeSet::new();
     let entries = incident.merged(since_ms, i64::MAX).into_iter().rev();
     let expiries = entries.filter_map(|(_, entry)| match &entry.event {
-        TimelineEvent::LeaseEnded(end) if end.has_expired && listed.insert(end.index) => {
+        Event::LeaseEnded(end) if end.has_expired && listed.insert(end.index) => {
             Some(json!({ "at": entry.at_ms, "lease": words::lease(end.lease), "keys": words::keys(end) }))
         }
         _ => None,

@@ -8,7 +8,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::keys::{prefix_end, successor};
 use holdfast_client::watch::Watcher;
 use holdfast_core::base::KeyValue;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use holdfast_incident::words;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ fn lease(kv: &KeyValue) -> Option<String> {
 }
 
 /// A put or a deletion for a list. `before`: the previous value, if it is known.
-pub fn change(Event { kind, kv, .. }: &Event, before: &[u8]) -> Value {
+pub fn change(WatchEvent { kind, kv, .. }: &WatchEvent, before: &[u8]) -> Value {
     let value = (*kind == EventKind::Put).then(|| excerpt(&kv.value, before));
     json!({ "key": escaped(&kv.key), "revision": kv.mod_revision, "excerpt": value })
 }
@@ -154,7 +154,7 @@ pub async fn watch(
     Ok(stream::iter([Ok(update(after, &[], false))]).chain(updates))
 }
 
-fn update(revision: i64, events: &[Event], is_compacted: bool) -> Value {
+fn update(revision: i64, events: &[WatchEvent], is_compacted: bool) -> Value {
     let changes = events.iter().rev().take(CHANGES_MAX).map(|event| change(event, b""));
     json!({
         "revision": revision,

@@ -3,7 +3,7 @@
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::KeyValue;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 
 use super::kv::{kv_fields, kv_json};
 use super::table::Table;
@@ -38,7 +38,7 @@ impl Printable for History {
     }
 }
 
-pub(super) fn change_line(Event { kind, kv, .. }: &Event) -> String {
+pub(super) fn change_line(WatchEvent { kind, kv, .. }: &WatchEvent) -> String {
     let revision = kv.mod_revision;
     let key = quoted(&kv.key);
     match kind {
@@ -47,7 +47,7 @@ pub(super) fn change_line(Event { kind, kv, .. }: &Event) -> String {
     }
 }
 
-pub(super) fn change_row(event: &Event) -> Vec<String> {
+pub(super) fn change_row(event: &WatchEvent) -> Vec<String> {
     let kv = &event.kv;
     let value = if event.kind == EventKind::Put { quoted(&kv.value) } else { String::new() };
     vec![

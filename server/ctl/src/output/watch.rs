@@ -2,7 +2,7 @@
 
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::watch::WatchUpdate;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use prost::Message as _;
 
 use super::kv::{kv_fields, kv_json, simple_kv};
@@ -10,14 +10,14 @@ use super::{Lines, Printable, Style, Unsupported, header_fields, header_json};
 use crate::go::json::{self, Object};
 
 /// The type of an event: `PUT` or `DELETE`.
-pub fn kind_name(event: &Event) -> &'static str {
+pub fn kind_name(event: &WatchEvent) -> &'static str {
     match event.kind {
         EventKind::Put => "PUT",
         EventKind::Delete => "DELETE",
     }
 }
 
-pub fn event_json(event: &Event) -> Object {
+pub fn event_json(event: &WatchEvent) -> Object {
     Object::new()
         .number("type", i32::from(event.kind == EventKind::Delete))
         .raw("kv", kv_json(&event.kv))

@@ -9,7 +9,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client};
 use holdfast_core::base::KeyValue;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use tokio::time::timeout;
 
 /// How often the server is asked whether all events have been sent.
@@ -21,7 +21,7 @@ pub struct History {
     pub header: Option<pb::ResponseHeader>,
     /// The revision at which the history was compacted; 0 if it is complete.
     pub compact_revision: i64,
-    pub events: Vec<Event>,
+    pub events: Vec<WatchEvent>,
 }
 
 /// Reads the latest changes of a range, up to its revision if it has one.
@@ -45,7 +45,7 @@ pub async fn read_latest(
                 }
                 response => response?,
             };
-            events.extend(then.kvs.iter().map(|kv| Event {
+            events.extend(then.kvs.iter().map(|kv| WatchEvent {
                 kind: EventKind::Put,
                 kv: (**kv).clone(),
                 prev_kv: None,
@@ -71,7 +71,7 @@ pub async fn visit_changes(
     revisions: RangeInclusive<i64>,
     mut visit: impl FnMut(&KeyValue),
 ) -> Result<bool, CallError> {
-    let mut visit_all = |events: Vec<Event>| {
+    let mut visit_all = |events: Vec<WatchEvent>| {
         events.iter().for_each(|event| visit(&event.kv));
         true
     };
@@ -90,7 +90,7 @@ async fn watch(
     range: &pb::RangeRequest,
     from: i64,
     until: i64,
-    visit: impl FnMut(Vec<Event>) -> bool,
+    visit: impl FnMut(Vec<WatchEvent>) -> bool,
 ) -> Result<Option<i64>, CallError> {
     if from > until {
         return Ok(None);
@@ -109,7 +109,7 @@ async fn watch(
 pub async fn follow(
     watcher: &mut Watcher,
     until: i64,
-    mut visit: impl FnMut(Vec<Event>) -> bool,
+    mut visit: impl FnMut(Vec<WatchEvent>) -> bool,
 ) -> Result<Option<i64>, CallError> {
     loop {
         let Ok(update) = timeout(PROGRESS_PAUSE, watcher.next()).await else {

@@ -300,7 +300,7 @@ mod tests {
         writer.recall(vec![0], event_sender);
         let event = events.recv().await.expect("the journal responds");
         assert!(
-            matches!(event, event::WorkerEvent::Input(Input::Recalled { moments: past }) if past[0].revision == revision)
+            matches!(event, event::WorkerEvent::Input(Input::Recalled { moments }) if moments[0].revision == revision)
         );
         drop(writer);
         // The database is closed when queries have no response any more.

@@ -2,7 +2,7 @@
 //! clients cannot displace those about elections.
 //!
 //! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
-//! `timeline states` has, by the name of a state (`TimelineEvent::state`), the last dropped row's key with the entry
+//! `timeline states` has, by the name of a state (`Event::state`), the last dropped row's key with the entry
 //! that set it.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::path::Path;
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_incident::event::{lock_suffix, shortened};
-use holdfast_incident::{TimelineEntry, TimelineEvent};
+use holdfast_incident::{Event, TimelineEntry};
 use sled::{Db, IVec, Tree};
 
 use super::lease_files::LeaseFiles;
@@ -129,7 +129,7 @@ impl StoredTimeline {
                     text(&row).lines().filter_map(TimelineEntry::from_line).collect();
                 let gap = dropped
                     .last()
-                    .map(|last| TimelineEntry::new(last.at_ms, TimelineEvent::Dropped { of_leases: false }));
+                    .map(|last| TimelineEntry::new(last.at_ms, Event::Dropped { of_leases: false }));
                 self.keep_states(&key, dropped.into_iter().chain(gap))?;
             }
             self.db.flush()?;
@@ -146,8 +146,7 @@ impl StoredTimeline {
         let Some((number, line)) = dropped.as_ref().and_then(|rows| rows.lines().next_back()) else {
             return Ok(());
         };
-        let gap =
-            time_of(line).map(|at_ms| TimelineEntry::new(at_ms, TimelineEvent::Dropped { of_leases: true }));
+        let gap = time_of(line).map(|at_ms| TimelineEntry::new(at_ms, Event::Dropped { of_leases: true }));
         self.keep_states(&number.to_be_bytes(), gap)
     }
 
@@ -236,11 +235,9 @@ mod tests {
     }
 
     fn expiry(lease: i64, key: &str) -> TimelineEntry {
-        let mut end = LeaseEnd::default();
-        end.lease = lease;
-        end.has_expired = true;
-        end.keys = vec![key.to_owned()];
-        TimelineEntry::new(lease, TimelineEvent::LeaseEnded(end))
+        let end =
+            LeaseEnd { lease: lease, has_expired: true, keys: vec![key.to_owned()], ..LeaseEnd::default() };
+        TimelineEntry::new(lease, Event::LeaseEnded(end))
     }
 
     fn read(timeline: &StoredTimeline, request: &TimelineRequest) -> Vec<TimelineEntry> {
@@ -277,7 +274,7 @@ mod tests {
         let (_directory, mut timeline) = open();
         timeline.events.bytes_max = 400;
         timeline.leases.file_bytes = 1;
-        let leader = TimelineEntry::new(1, TimelineEvent::Leader { term: 2, leader: Some(7) });
+        let leader = TimelineEntry::new(1, Event::Leader { term: 2, leader: Some(7) });
         timeline.add(std::slice::from_ref(&leader)).expect("the database is not damaged");
         for at_ms in 2..100 {
             timeline.add(&[expiry(at_ms, "k")]).expect("the database is not damaged");
@@ -285,19 +282,16 @@ mod tests {
         let events = |timeline: &StoredTimeline| read(timeline, &TimelineRequest::default());
         assert_eq!(
             events(&timeline),
-            [leader.clone(), TimelineEntry::new(35, TimelineEvent::Dropped { of_leases: true })]
+            [leader.clone(), TimelineEntry::new(35, Event::Dropped { of_leases: true })]
         );
         for at_ms in 100..120 {
             timeline
-                .add(&[TimelineEntry::new(at_ms, TimelineEvent::Paused { ms: 900 })])
+                .add(&[TimelineEntry::new(at_ms, Event::Paused { ms: 900 })])
                 .expect("the database is not damaged");
         }
         let kept = events(&timeline);
         assert_eq!(kept[0], leader);
-        assert_eq!(
-            kept[2],
-            TimelineEntry::new(kept[3].at_ms - 1, TimelineEvent::Dropped { of_leases: false })
-        );
+        assert_eq!(kept[2], TimelineEntry::new(kept[3].at_ms - 1, Event::Dropped { of_leases: false }));
         assert!(kept.len() < 10 && timeline.events.bytes <= 400, "{kept:?}");
     }
 }

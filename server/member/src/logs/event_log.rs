@@ -35,24 +35,9 @@ pub fn write(note: &Note, identity: &ServerInfo) {
             (None, None) => {}
         },
         Note::EntryApplied(report) => super::entries::write(report, identity),
-        Note::FreeingSpace { revision, freed_bytes, .. } => info!(
-            revision = revision.0,
-            "freed-bytes" = freed_bytes,
-            "compacting, because the store is nearly full (--auto-free-space)"
-        ),
-        Note::DoubtEnded { is_proved: true } => {
-            info!("this member has all that it may have acknowledged, and counts in the cluster again");
+        Note::FreeingSpace { .. } | Note::DoubtEnded { .. } | Note::SlowDisk { .. } | Note::LogRepaired => {
+            write_remedy(note)
         }
-        Note::DoubtEnded { is_proved: false } => {
-            warn!("this member has stopped waiting, and continues with its log")
-        }
-        &Note::SlowDisk { successor, own_ns, majority_ns } => warn!(
-            successor = format!("{successor:x}"),
-            took = ?Duration::from_nanos(own_ns),
-            "majority-took" = ?Duration::from_nanos(majority_ns),
-            "transferring leadership, because this disk is much slower than those of the other members"
-        ),
-        Note::LogRepaired => info!("repaired the damaged log"),
         // The timeline and the verdict report these.
         Note::LeaseEnded(_) | Note::LeaderEnded(_) | Note::LeaderDisconnected(_) | Note::Doubting(_) => {}
         Note::PeerRefused { from, what } => {
@@ -103,6 +88,31 @@ pub fn write(note: &Note, identity: &ServerInfo) {
         Note::LeaseExpired { id } => {
             debug!("lease-id" = format!("{id:016x}"), "lease expired");
         }
+    }
+}
+
+/// Logs what a member does about its own data or disk.
+fn write_remedy(note: &Note) {
+    match note {
+        Note::FreeingSpace { revision, freed_bytes, .. } => info!(
+            revision = revision.0,
+            "freed-bytes" = freed_bytes,
+            "compacting, because the store is nearly full (--auto-free-space)"
+        ),
+        Note::DoubtEnded { is_proved: true } => {
+            info!("this member has all that it may have acknowledged, and counts in the cluster again");
+        }
+        Note::DoubtEnded { is_proved: false } => {
+            warn!("this member has stopped waiting, and continues with its log")
+        }
+        &Note::SlowDisk { successor, own_ns, majority_ns } => warn!(
+            successor = format!("{successor:x}"),
+            took = ?Duration::from_nanos(own_ns),
+            "majority-took" = ?Duration::from_nanos(majority_ns),
+            "transferring leadership, because this disk is much slower than those of the other members"
+        ),
+        Note::LogRepaired => info!("repaired the damaged log"),
+        _ => unreachable!("`write` has the other notes"),
     }
 }
 

@@ -24,15 +24,15 @@ pub(super) fn node_options(config: &ServerConfig, disk: &impl Disk, past_size: O
 
 fn options_of_flags(config: &ServerConfig) -> Options {
     let memory = &config.memory;
-    let mut options = Options::default();
-
-    options.memory_limit_bytes = memory.limit_bytes();
-    options.response_budget_bytes = Some(memory.response_bytes());
-    options.event_budget_bytes = Some(memory.event_bytes());
-    options.free_space_retention_ns = memory.frees_space.then_some(RETENTION_NS);
-    options.prefix_quotas = config.quotas.as_ref().map(|file| Arc::clone(&file.rules));
-    options.objection_wait_ns = objection_time(config).as_nanos() as u64;
-    options
+    Options {
+        memory_limit_bytes: memory.limit_bytes(),
+        response_budget_bytes: Some(memory.response_bytes()),
+        event_budget_bytes: Some(memory.event_bytes()),
+        free_space_retention_ns: memory.frees_space.then_some(RETENTION_NS),
+        prefix_quotas: config.quotas.as_ref().map(|file| Arc::clone(&file.rules)),
+        objection_wait_ns: objection_time(config).as_nanos() as u64,
+        ..Options::default()
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use holdfast_api::clock::WallClock;
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::{Effect, Input, Node};
 use holdfast_incident::event::Run;
-use holdfast_incident::{Observer, TimelineEntry, TimelineEvent};
+use holdfast_incident::{Event, Observer, TimelineEntry};
 use holdfast_net::peer::{PeerNote, RoundTrips};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
@@ -98,11 +98,9 @@ impl TimelineWriter {
     /// Drops the waiting entries about leases, or all of them if that is not enough.
     fn drop_waiting(&mut self) {
         self.waiting.retain(|entry| entry.event.lease().is_none());
-        self.waiting
-            .push(TimelineEntry::new(self.wall.unix_ms(), TimelineEvent::Dropped { of_leases: true }));
+        self.waiting.push(TimelineEntry::new(self.wall.unix_ms(), Event::Dropped { of_leases: true }));
         if self.waiting.len() > WAITING_MAX / 2 {
-            self.waiting =
-                vec![TimelineEntry::new(self.wall.unix_ms(), TimelineEvent::Dropped { of_leases: false })];
+            self.waiting = vec![TimelineEntry::new(self.wall.unix_ms(), Event::Dropped { of_leases: false })];
         }
     }
 

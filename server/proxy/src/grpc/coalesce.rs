@@ -21,7 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::watch::WatchUpdate;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 use pb::watch_create_request::FilterType;
 
 use self::batch::EventBatch;
@@ -121,7 +121,7 @@ pub struct Coalescer {
 
 /// Number of bytes that a response counts until the client has read it.
 pub fn unread_bytes(response: &pb::WatchResponse) -> u64 {
-    ENVELOPE_BYTES + response.events.iter().map(Event::credit_bytes).sum::<u64>()
+    ENVELOPE_BYTES + response.events.iter().map(WatchEvent::credit_bytes).sum::<u64>()
 }
 
 impl Coalescer {

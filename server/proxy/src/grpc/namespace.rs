@@ -9,7 +9,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::wire::KeyValue;
 use holdfast_client::keys::prefix_end;
 use holdfast_core::Status as Refusal;
-use holdfast_core::boundary::Event;
+use holdfast_core::boundary::WatchEvent;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpResponse;
 use tonic::Status;
@@ -85,7 +85,7 @@ impl Namespace {
         *key = Arc::from(key.strip_prefix(&self.0[..]).expect("only keys with the prefix were requested"));
     }
 
-    pub fn remove_prefix_from_events(&self, events: &mut [Event]) {
+    pub fn remove_prefix_from_events(&self, events: &mut [WatchEvent]) {
         if !self.0.is_empty() {
             for event in events {
                 self.remove_prefix_from_key(&mut event.kv.key);

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_core::BootError;
-use holdfast_core::boundary::Limits;
+use holdfast_core::boundary::{Halt, Limits};
 use holdfast_core::storage::wal::{LayoutConfig, watermark};
+use holdfast_core::verdict::Remedy;
 use holdfast_member::config::{ClusterState, FlagContext, ServerConfig, StartAction, parse};
 use holdfast_member::host::Progress;
 use holdfast_member::journal::JournalWriter;
@@ -23,7 +24,6 @@ use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::listen::listen_madsim;
 use holdfast_net::peer::{Block, PeerTransport};
 use holdfast_scenarios::Damage;
-use holdfast_sim::world::wipes::reports_data_loss;
 use madsim::runtime::Handle;
 
 use super::disk::SharedDisk;
@@ -308,7 +308,7 @@ impl SimMember {
                     self.is_removed.store(!self.has_members_file(), Ordering::Relaxed);
                     self.kill(false);
                 }
-                Ok(Err(ExitReason::Halted(why))) if self.is_wiped() && reports_data_loss(&why) => {
+                Ok(Err(ExitReason::Halted(Halt::BadData(grounds)))) if self.is_wiped() && grounds.next_step.remedy == Some(Remedy::Replace) => {
                     self.kill(false);
                 }
                 ended => self.end(&format!("ended by itself: {ended:?}")),

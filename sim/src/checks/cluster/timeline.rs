@@ -8,7 +8,7 @@ use holdfast_core::boundary::{Effect, EndedLease, Input, Note};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Response;
 use holdfast_incident::Observer;
-use holdfast_incident::event::{HandOverReason, LeaseEnd, Peer, TimelineEntry, TimelineEvent, shortened};
+use holdfast_incident::event::{Event, HandOverReason, LeaseEnd, Peer, TimelineEntry, shortened};
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Checks, Turn};
@@ -19,7 +19,7 @@ use crate::world::environment::Environment;
 #[derive(Debug, Default)]
 pub struct Witness {
     /// The events that have not appeared yet, without the details that `outline` removes.
-    due: VecDeque<TimelineEvent>,
+    due: VecDeque<Event>,
     election_ticks: i64,
     now_ms: i64,
     ticked_ms: i64,
@@ -90,11 +90,11 @@ impl Witness {
                     let next = self.wait_for_message();
                     let wait = self.links.get_mut(&from.0).map(|wait| std::mem::replace(wait, next));
                     let silence = wait.and_then(|wait| wait.end(self.now_ms));
-                    self.due.extend(silence.map(|ms| TimelineEvent::Heard { member: from.0, ms }));
+                    self.due.extend(silence.map(|ms| Event::Heard { member: from.0, ms }));
                 }
                 Input::Persisted { .. } => {
                     let stall = self.append.take().and_then(|wait| wait.end(self.now_ms));
-                    self.due.extend(stall.map(|ms| TimelineEvent::DiskRecovered { ms }));
+                    self.due.extend(stall.map(|ms| Event::DiskRecovered { ms }));
                 }
                 _ => {}
             }
@@ -110,13 +110,13 @@ impl Witness {
         let late_ms = self.now_ms - std::mem::replace(&mut self.ticked_ms, self.now_ms) - heartbeat_ms;
         // Source: docs/operate/incidents.md (The timeline).
         if late_ms >= heartbeat_ms * self.election_ticks / 2 {
-            self.due.push_back(TimelineEvent::Paused { ms: late_ms });
+            self.due.push_back(Event::Paused { ms: late_ms });
         }
         for (member, wait) in &mut self.links {
-            self.due.extend(wait.tick(self.now_ms).map(|ms| TimelineEvent::Silent { member: *member, ms }));
+            self.due.extend(wait.tick(self.now_ms).map(|ms| Event::Silent { member: *member, ms }));
         }
         let stall = self.append.as_mut().and_then(|wait| wait.tick(self.now_ms));
-        self.due.extend(stall.map(|ms| TimelineEvent::DiskStalled { ms }));
+        self.due.extend(stall.map(|ms| Event::DiskStalled { ms }));
     }
 
     fn on_effect(&mut self, effect: &Effect) {
@@ -136,28 +136,26 @@ impl Witness {
             Effect::Disconnect { member } => drop(self.links.remove(&member.0)),
             Effect::Send { message: PeerMessage::Raft(message), .. } => self.on_sent(message),
             &Effect::Note(Note::LeaderEnded(MemberId(member))) => {
-                self.on_leader_gone(member, TimelineEvent::LeaderEnded { member })
+                self.on_leader_gone(member, Event::LeaderEnded { member })
             }
             &Effect::Note(Note::LeaderDisconnected(MemberId(member))) => {
-                self.on_leader_gone(member, TimelineEvent::LeaderDisconnected { member })
+                self.on_leader_gone(member, Event::LeaderDisconnected { member })
             }
             Effect::Note(Note::LeaseEnded(lease)) => self.due.extend(end_of(lease)),
-            Effect::Note(Note::Doubting(why)) => {
-                self.due.push_back(TimelineEvent::Doubting { why: why.clone() })
-            }
+            Effect::Note(Note::Doubting(why)) => self.due.push_back(Event::Doubting { why: why.clone() }),
             &Effect::Note(Note::DoubtEnded { is_proved }) => {
-                self.due.push_back(TimelineEvent::DoubtEnded { is_proved })
+                self.due.push_back(Event::DoubtEnded { is_proved })
             }
-            Effect::Note(Note::LogRepaired) => self.due.push_back(TimelineEvent::LogRepaired),
+            Effect::Note(Note::LogRepaired) => self.due.push_back(Event::LogRepaired),
             Effect::Note(note) => self.due.extend(event_of(note)),
             _ => {}
         }
     }
 
-    fn on_leader_gone(&mut self, member: u64, event: TimelineEvent) {
+    fn on_leader_gone(&mut self, member: u64, event: Event) {
         if let Some(wait) = self.links.get_mut(&member).filter(|wait| wait.ticks_left > 0) {
             wait.ticks_left = 0;
-            self.due.push_back(TimelineEvent::Silent { member, ms: self.now_ms - wait.since_ms });
+            self.due.push_back(Event::Silent { member, ms: self.now_ms - wait.since_ms });
         }
         self.due.push_back(event);
     }
@@ -167,11 +165,11 @@ impl Witness {
         match message.get_msg_type() {
             _ if is_vote(message) && term > self.voted_term => {
                 self.voted_term = term;
-                self.due.push_back(TimelineEvent::Voted { term, candidate: to });
+                self.due.push_back(Event::Voted { term, candidate: to });
             }
             MessageType::MsgTimeoutNow if self.handed_over != Some((term, to)) => {
                 self.handed_over = Some((term, to));
-                self.due.push_back(TimelineEvent::HandedOver { term, to, reason: HandOverReason::Request });
+                self.due.push_back(Event::HandedOver { term, to, reason: HandOverReason::Request });
             }
             _ => {}
         }
@@ -187,23 +185,19 @@ impl Witness {
     /// Whether an entry of the timeline is true, and is the next one.
     fn take(&mut self, turn: &Turn<'_>, entry: &TimelineEntry) -> bool {
         match &entry.event {
-            TimelineEvent::Members { members } => {
-                std::mem::replace(&mut self.members, members.clone()) != *members
-            }
-            TimelineEvent::Campaign { term, .. } => turn.effects.iter().any(|effect| {
+            Event::Members { members } => std::mem::replace(&mut self.members, members.clone()) != *members,
+            Event::Campaign { term, .. } => turn.effects.iter().any(|effect| {
                 let Effect::Send { message: PeerMessage::Raft(message), .. } = effect else { return false };
                 let kinds = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
                 kinds.contains(&message.get_msg_type()) && message.term == *term
             }),
-            TimelineEvent::Renewals(renewals) => renewals.confirmed_ago_ms.is_none_or(|ago_ms| {
+            Event::Renewals(renewals) => renewals.confirmed_ago_ms.is_none_or(|ago_ms| {
                 let at_ms = entry.at_ms - self.offset_ms;
                 let times = self.confirmed_ms.get(&renewals.lease).map_or(&[][..], Vec::as_slice);
                 let is_last = !times.iter().any(|later_ms| (at_ms - ago_ms + 1..at_ms).contains(later_ms));
                 times.contains(&(at_ms - ago_ms)) && is_last
             }),
-            TimelineEvent::Elected { term, votes }
-                if votes.iter().any(|id| !self.votes.contains(&(*term, *id))) =>
-            {
+            Event::Elected { term, votes } if votes.iter().any(|id| !self.votes.contains(&(*term, *id))) => {
                 false
             }
             event => outline(event).is_none_or(|event| self.due.pop_front_if(|due| *due == event).is_some()),
@@ -233,8 +227,7 @@ impl Checks {
         }
 
         // The answer about a change of the leader needs the members, and may be requested before the next tick.
-        let changes_leader =
-            turn.entries.iter().any(|entry| matches!(entry.event, TimelineEvent::Leader { .. }));
+        let changes_leader = turn.entries.iter().any(|entry| matches!(entry.event, Event::Leader { .. }));
         let needs_members = (turn.has_tick || changes_leader) && !turn.node.is_replaying();
         if needs_members && !witness.lists_members_of(turn.node) {
             let what = format!(
@@ -251,49 +244,49 @@ fn is_vote(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject
 }
 
-fn event_of(note: &Note) -> Option<TimelineEvent> {
+fn event_of(note: &Note) -> Option<Event> {
     Some(match *note {
-        Note::LeaderChanged { leader, term, .. } => {
-            TimelineEvent::Leader { term, leader: leader.map(|id| id.0) }
-        }
-        Note::BecameLeader { term } => TimelineEvent::Elected { term, votes: Vec::new() },
-        Note::SnapshotSending { to, index } => TimelineEvent::SnapshotSent { to: to.0, index: index.0 },
-        Note::SnapshotInstalled { index } => TimelineEvent::SnapshotInstalled { index: index.0 },
+        Note::LeaderChanged { leader, term, .. } => Event::Leader { term, leader: leader.map(|id| id.0) },
+        Note::BecameLeader { term } => Event::Elected { term, votes: Vec::new() },
+        Note::SnapshotSending { to, index } => Event::SnapshotSent { to: to.0, index: index.0 },
+        Note::SnapshotInstalled { index } => Event::SnapshotInstalled { index: index.0 },
         Note::Alarm { member, alarm, is_raised } => {
-            TimelineEvent::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
+            Event::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
         }
-        Note::Removed => TimelineEvent::Removed,
+        Note::Removed => Event::Removed,
         _ => return None,
     })
 }
 
 /// The event for the end of a lease. A revocation that deletes no key has none.
-fn end_of(lease: &EndedLease) -> Option<TimelineEvent> {
-    let mut end = LeaseEnd::default();
-    end.lease = lease.id.0;
-    end.ttl_s = lease.ttl_s;
-    end.has_expired = lease.has_expired;
-    end.index = lease.index.0;
-    end.revision = lease.revision.map_or(0, |revision| revision.0);
-    end.keys = lease.keys.iter().map(|key| shortened(key)).collect();
-    end.key_count = lease.key_count;
-    (lease.has_expired || lease.key_count > 0).then_some(TimelineEvent::LeaseEnded(end))
+fn end_of(lease: &EndedLease) -> Option<Event> {
+    let end = LeaseEnd {
+        lease: lease.id.0,
+        ttl_s: lease.ttl_s,
+        has_expired: lease.has_expired,
+        index: lease.index.0,
+        revision: lease.revision.map_or(0, |revision| revision.0),
+        keys: lease.keys.iter().map(|key| shortened(key)).collect(),
+        key_count: lease.key_count,
+        ..LeaseEnd::default()
+    };
+    (lease.has_expired || lease.key_count > 0).then_some(Event::LeaseEnded(end))
 }
 
 /// An event without the details that the witness does not know. `None`: it knows nothing of this kind.
-fn outline(event: &TimelineEvent) -> Option<TimelineEvent> {
+fn outline(event: &Event) -> Option<Event> {
     let mut event = event.clone();
     match &mut event {
-        TimelineEvent::Started(_)
-        | TimelineEvent::ClockStepped { .. }
-        | TimelineEvent::SlowLink { .. }
-        | TimelineEvent::SlowLinkEnded { .. } => {
+        Event::Started(_)
+        | Event::ClockStepped { .. }
+        | Event::SlowLink { .. }
+        | Event::SlowLinkEnded { .. } => {
             return None;
         }
-        TimelineEvent::Busy { ms } => return Some(TimelineEvent::Paused { ms: *ms }),
-        TimelineEvent::Elected { votes, .. } => votes.clear(),
-        TimelineEvent::HandedOver { reason, .. } => *reason = HandOverReason::Request,
-        TimelineEvent::LeaseEnded(end) => end.forwarded = None,
+        Event::Busy { ms } => return Some(Event::Paused { ms: *ms }),
+        Event::Elected { votes, .. } => votes.clear(),
+        Event::HandedOver { reason, .. } => *reason = HandOverReason::Request,
+        Event::LeaseEnded(end) => end.forwarded = None,
         _ => {}
     }
     Some(event)

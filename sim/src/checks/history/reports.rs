@@ -51,11 +51,10 @@ fn wrong_part(
         (ModelCommand::Request(request), Some(Ok(response))) if ended_id.is_none() => {
             operations_of(request, response)
         }
-        _ => {
-            let mut operations = Operations::default();
-            operations.deletes = ended_id.map_or(0, |id| model.at(index - 1).keys_of_lease(id).len() as u64);
-            operations
-        }
+        _ => Operations {
+            deletes: ended_id.map_or(0, |id| model.at(index - 1).keys_of_lease(id).len() as u64),
+            ..Operations::default()
+        },
     };
     let has_right_status = result.is_none_or(|result| result.as_ref().err() == report.refusal.as_ref());
     let parts = [

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{Instant, StreamId};
-use holdfast_core::boundary::{Effect, Event, Eviction, Input, StreamOp, UNREAD_NS, WatchResponse};
+use holdfast_core::boundary::{Effect, Eviction, Input, StreamOp, UNREAD_NS, WatchEvent, WatchResponse};
 use holdfast_core::internal::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::{After, Before, Verdict, require};
@@ -127,7 +127,8 @@ impl Streams {
             "sends a second batch while {held_bytes} bytes are unread, and its budget is {budget_bytes}"
         );
 
-        let is_large = |revision: &[Event]| revision.len() > after.plan.sizes.revision_events_max as usize;
+        let is_large =
+            |revision: &[WatchEvent]| revision.len() > after.plan.sizes.revision_events_max as usize;
         let budgeted_bytes = held_bytes.saturating_sub(self.exempt.map_or(0, |(_, bytes)| bytes)) + bytes;
         if budgeted_bytes > budget_bytes && revisions(&response.events).any(is_large) {
             require!(
@@ -190,7 +191,7 @@ impl Streams {
 }
 
 /// Checks that a batch ends with the revision that fills it, at the latest.
-fn check_batch(after: &After<'_>, events: &[Event]) -> Verdict {
+fn check_batch(after: &After<'_>, events: &[WatchEvent]) -> Verdict {
     let limits = &after.plan.limits;
     let sizes = &after.plan.sizes;
     let count_max = limits.watch_revisions_max as usize;
@@ -202,7 +203,7 @@ fn check_batch(after: &After<'_>, events: &[Event]) -> Verdict {
     let last = revisions(events).next_back().expect("the batch is not empty");
     let earlier = &events[..events.len() - last.len()];
     let count = revisions(earlier).count();
-    let bytes: u64 = earlier.iter().map(Event::credit_bytes).sum();
+    let bytes: u64 = earlier.iter().map(WatchEvent::credit_bytes).sum();
     require!(
         "work",
         "batch-of-events",
@@ -212,10 +213,10 @@ fn check_batch(after: &After<'_>, events: &[Event]) -> Verdict {
     Ok(())
 }
 
-fn revisions(events: &[Event]) -> impl DoubleEndedIterator<Item = &[Event]> {
+fn revisions(events: &[WatchEvent]) -> impl DoubleEndedIterator<Item = &[WatchEvent]> {
     events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision)
 }
 
-fn content_bytes(event: &Event) -> u64 {
+fn content_bytes(event: &WatchEvent) -> u64 {
     event.prev_kv.iter().chain([&event.kv]).map(|kv| (kv.key.len() + kv.value.len()) as u64).sum()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_core::Status;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term, WatchId};
-use holdfast_core::boundary::{Event, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use holdfast_core::internal::backup::Backup;
 use holdfast_core::internal::command::RequestId;
 use holdfast_core::internal::lease::LeaseRecord;
@@ -548,9 +548,9 @@ impl ModelCluster {
     }
 
     /// All changes of these revisions.
-    pub fn events(&self, revisions: std::ops::RangeInclusive<i64>) -> Vec<Event> {
+    pub fn events(&self, revisions: std::ops::RangeInclusive<i64>) -> Vec<WatchEvent> {
         let changes = revisions.flat_map(|revision| self.model.store.changes(revision));
-        changes.map(|change| Event { kind: change.kind, kv: change.kv.clone(), prev_kv: None }).collect()
+        changes.map(|change| WatchEvent { kind: change.kind, kv: change.kv.clone(), prev_kv: None }).collect()
     }
 
     /// The last message of a stream, for an example that changes it.

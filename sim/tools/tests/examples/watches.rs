@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::base::WatchId;
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use holdfast_core::request::{Credentials, DeleteRangeRequest, RequestOp, Secret};
 
 use super::cluster::ModelCluster;
@@ -32,7 +32,7 @@ pub(super) fn watched_puts(c: &mut ModelCluster) -> usize {
     stream
 }
 
-pub(super) fn change_events(c: &mut ModelCluster, stream: usize, change: impl FnOnce(&mut Vec<Event>)) {
+pub(super) fn change_events(c: &mut ModelCluster, stream: usize, change: impl FnOnce(&mut Vec<WatchEvent>)) {
     let response = c.last_message(stream);
     let mut events = response.events.to_vec();
     change(&mut events);
@@ -40,7 +40,7 @@ pub(super) fn change_events(c: &mut ModelCluster, stream: usize, change: impl Fn
 }
 
 /// A watch receives the first of three puts, with a change.
-fn change_first_event(c: &mut ModelCluster, change: fn(&mut Event)) {
+fn change_first_event(c: &mut ModelCluster, change: fn(&mut WatchEvent)) {
     let stream = watched_puts(c);
     c.deliver_events(stream, 0, 2..=2);
     change_events(c, stream, |events| change(&mut events[0]));
@@ -217,7 +217,7 @@ pub(super) fn replace() -> holdfast_core::request::Request {
 pub(super) fn watch_replaced(
     c: &mut ModelCluster,
     compact_revision: Option<i64>,
-    remove: fn(&mut Vec<Event>),
+    remove: fn(&mut Vec<WatchEvent>),
 ) {
     c.call(replace());
     if let Some(revision) = compact_revision {

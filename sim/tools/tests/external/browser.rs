@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-use holdfast_incident::{Incident, TimelineEvent, page, why};
+use holdfast_incident::{Event, Incident, page, why};
 use holdfast_report::chromium;
 use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
 use holdfast_sim::run::{Failure, run_world};
@@ -130,9 +130,9 @@ fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
     let markup = "</text></svg><script>document.title = 'x'</script><img src=x>\"\u{202e}";
     for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
         match &mut entry.event {
-            TimelineEvent::Started(run) => run.version += markup,
-            TimelineEvent::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
-            TimelineEvent::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
+            Event::Started(run) => run.version += markup,
+            Event::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
+            Event::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
             _ => {}
         }
     }

@@ -2,7 +2,7 @@
 
 use holdfast_incident::scenario::{self, IncidentKind};
 use holdfast_incident::why::{self, WhyAnswer};
-use holdfast_incident::{Incident, Timeline, TimelineEntry, TimelineEvent, TroubleCause};
+use holdfast_incident::{Event, Incident, Timeline, TimelineEntry, TroubleCause};
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::incident::Variation;
@@ -131,7 +131,7 @@ fn scenario_says_that_it_has_a_kill_for_a_shutdown() {
     let mut incident = incident("at 2s kill a down=5s");
     let entries = &mut incident.timelines[0].entries;
     let position = entries.partition_point(|entry| entry.at_ms < 2000);
-    entries.insert(position, TimelineEntry::new(2000, TimelineEvent::Stopped { failure: None }));
+    entries.insert(position, TimelineEntry::new(2000, Event::Stopped { failure: None }));
 
     let answer = why::leader(&incident, i64::MAX);
     assert_eq!(answer.causes, [TroubleCause::Shutdown]);
@@ -143,17 +143,15 @@ fn scenario_says_that_it_has_a_kill_for_a_shutdown() {
 fn with_second_cluster(is_forced: bool) -> Incident {
     let mut incident = incident("at 20s");
     let Timeline { member, entries, .. } = &mut incident.timelines[2];
-    let TimelineEvent::Started(mut run) = entries[0].event.clone() else {
-        panic!("a timeline begins with a start")
-    };
+    let Event::Started(mut run) = entries[0].event.clone() else { panic!("a timeline begins with a start") };
     run.is_forced = is_forced;
     run.founds_cluster = Some(false);
     if !is_forced {
         run.cluster += 1;
         entries.clear();
     }
-    entries.push(TimelineEntry::new(10_000, TimelineEvent::Started(run)));
-    entries.push(TimelineEntry::new(10_100, TimelineEvent::Leader { term: 9, leader: Some(*member) }));
+    entries.push(TimelineEntry::new(10_000, Event::Started(run)));
+    entries.push(TimelineEntry::new(10_100, Event::Leader { term: 9, leader: Some(*member) }));
     incident
 }
 

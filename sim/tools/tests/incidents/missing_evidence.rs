@@ -1,7 +1,7 @@
 //! An answer from fewer timelines may be less exact, but it must not be wrong, and must say whose entries it lacks.
 
 use holdfast_incident::why::{self, WhyAnswer};
-use holdfast_incident::{Incident, Missing, TimelineEntry, TimelineEvent, TroubleCause};
+use holdfast_incident::{Event, Incident, Missing, TimelineEntry, TroubleCause};
 use holdfast_sim::scenario::incident::LEASE;
 
 use super::{Fault, Question, is_true, run};
@@ -72,9 +72,7 @@ fn dropped(incident: &Incident, position: usize, until_ms: i64) -> Incident {
         })
     };
     entries.extend(old.iter().enumerate().filter(is_latest).map(|(_, entry)| entry.clone()));
-    entries.extend(
-        [true, false].map(|of_leases| TimelineEntry::new(until_ms, TimelineEvent::Dropped { of_leases })),
-    );
+    entries.extend([true, false].map(|of_leases| TimelineEntry::new(until_ms, Event::Dropped { of_leases })));
     entries.extend(new);
     part
 }

@@ -3,7 +3,7 @@
 use holdfast_core::base::{Instant, MemberId};
 use holdfast_core::boundary::{Effect, Effects, Note};
 use holdfast_core::request::Alarm;
-use holdfast_incident::event::{TimelineEntry, TimelineEvent};
+use holdfast_incident::event::{Event, TimelineEntry};
 use holdfast_sim::checks;
 use holdfast_sim::checks::cluster::timeline::Witness;
 use holdfast_sim::history::{History, Reported};
@@ -67,14 +67,14 @@ fn notes() -> Vec<WorldExample> {
 }
 
 /// The first member learns of its removal in a turn with a tick, and adds its members and these events to its timeline.
-fn record(w: &mut World, events: &[TimelineEvent]) {
+fn record(w: &mut World, events: &[Event]) {
     let members = w.machines[0].process.as_ref().expect("it runs").node.state().members.iter();
     let members = members.map(|it| json!({ "id": it.id.0, "name": it.name, "is_learner": it.is_learner }));
     let members = serde_json::from_value(members.collect()).expect("these are the fields of a member");
-    record_only(w, &[&[TimelineEvent::Members { members }], events].concat());
+    record_only(w, &[&[Event::Members { members }], events].concat());
 }
 
-fn record_only(w: &mut World, events: &[TimelineEvent]) {
+fn record_only(w: &mut World, events: &[Event]) {
     w.checks.runs[0].witness = Some(Witness::new(Instant(0), 0, w.env.plan.election_ticks_of(0)));
     w.checks.runs[0].has_tick = true;
     let entries: Vec<TimelineEntry> =
@@ -87,14 +87,14 @@ fn record_only(w: &mut World, events: &[TimelineEvent]) {
 
 fn timelines() -> Vec<WorldExample> {
     vec![
-        valid("a timeline has an event", |w| record(w, &[TimelineEvent::Removed])),
+        valid("a timeline has an event", |w| record(w, &[Event::Removed])),
         refused("timeline", "a timeline lacks an event", |w| record(w, &[])),
-        refused("timeline", "a timeline lacks the members", |w| record_only(w, &[TimelineEvent::Removed])),
+        refused("timeline", "a timeline lacks the members", |w| record_only(w, &[Event::Removed])),
         refused("timeline", "a timeline has an event twice", |w| {
-            record(w, &[TimelineEvent::Removed, TimelineEvent::Removed])
+            record(w, &[Event::Removed, Event::Removed])
         }),
         refused("timeline", "a timeline has a pause that did not happen", |w| {
-            record(w, &[TimelineEvent::Paused { ms: 900 }, TimelineEvent::Removed]);
+            record(w, &[Event::Paused { ms: 900 }, Event::Removed]);
         }),
     ]
 }

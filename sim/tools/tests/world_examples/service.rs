@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::base::{StreamId, WatchId};
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchResponse};
+use holdfast_core::boundary::{EventKind, StreamOp, WatchEvent, WatchResponse};
 use holdfast_core::internal::command::RequestId;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{PutRequest, Request, Response};
@@ -162,7 +162,7 @@ fn compactions() -> Vec<WorldExample> {
 fn message(w: &World, has_event: bool) -> WatchResponse {
     let applied_log = AppliedLog::of(&w.env.history);
     let kv = applied_log.model.store.changes(2)[0].kv.clone();
-    let event = Event { kind: EventKind::Put, kv, prev_kv: None };
+    let event = WatchEvent { kind: EventKind::Put, kv, prev_kv: None };
     WatchResponse {
         revision: 2,
         raft_term: 1,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use holdfast_api::clock::time_text;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::{CallError, Client};
-use holdfast_core::boundary::{Event as Change, EventKind};
-use holdfast_incident::{TimelineEntry, TimelineEvent, words};
+use holdfast_core::boundary::{EventKind, WatchEvent as Change};
+use holdfast_incident::{Event, TimelineEntry, words};
 
 /// The number of deletions that one request can ask about.
 const DELETIONS_MAX: usize = 1000;
@@ -51,7 +51,7 @@ pub async fn explain(
         client.timeline(&TimelineRequest { leases, revisions, ..TimelineRequest::default() }).await?;
     let ends =
         response.entries.lines().filter_map(TimelineEntry::from_line).filter_map(|entry| match entry.event {
-            TimelineEvent::LeaseEnded(end) => Some((end.revision, (entry.at_ms, end))),
+            Event::LeaseEnded(end) => Some((end.revision, (entry.at_ms, end))),
             _ => None,
         });
     let ends: BTreeMap<i64, _> = ends.collect();

@@ -1,7 +1,7 @@
 //! The start of a member with which one side has left the other, as the timelines show it.
 
 use holdfast_incident::words::{date_and_time, printable};
-use holdfast_incident::{Timeline, TimelineEntry, TimelineEvent};
+use holdfast_incident::{Event, Timeline, TimelineEntry};
 
 use super::source::SideSource;
 
@@ -82,7 +82,7 @@ fn starts(side: usize, timelines: &[Timeline]) -> impl Iterator<Item = SplitOrig
 }
 
 fn start(side: usize, entry: &TimelineEntry, is_first: bool) -> Option<SplitOrigin> {
-    let TimelineEvent::Started(run) = &entry.event else { return None };
+    let Event::Started(run) = &entry.event else { return None };
     let kind = match run.founds_cluster {
         _ if run.is_forced => OriginKind::Forced,
         Some(true) if is_first => OriginKind::Empty,
@@ -95,7 +95,7 @@ fn start(side: usize, entry: &TimelineEntry, is_first: bool) -> Option<SplitOrig
 /// The oldest start of a side. `None`: no timeline has all its entries.
 fn first_start(side: usize, timelines: &[Timeline]) -> Option<SplitOrigin> {
     let has_dropped = |timeline: &Timeline| {
-        timeline.entries.iter().any(|entry| entry.event == TimelineEvent::Dropped { of_leases: false })
+        timeline.entries.iter().any(|entry| entry.event == Event::Dropped { of_leases: false })
     };
     let oldest = timelines
         .iter()

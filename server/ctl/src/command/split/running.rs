@@ -9,7 +9,7 @@ use holdfast_client::keys::successor;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client};
 use holdfast_core::base::KeyValue;
-use holdfast_core::boundary::Event;
+use holdfast_core::boundary::WatchEvent;
 use tokio::time::{Instant, sleep};
 
 use super::log::SideChange;
@@ -127,7 +127,7 @@ impl Running {
                 sleep(self.timeout).await;
             }
         };
-        let visit_all = |events: Vec<Event>| {
+        let visit_all = |events: Vec<WatchEvent>| {
             has_advanced.set(has_advanced.get() || !events.is_empty());
             events.iter().for_each(|event| visit(&event.kv));
             true

@@ -5,7 +5,7 @@ use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_api::proto::holdfast::v1::author::Cause;
 use holdfast_client::{CallError, Client};
-use holdfast_core::boundary::{Event as Change, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent as Change};
 use holdfast_incident::event::{LeaseEnd, shortened};
 use holdfast_incident::why::{self, WhyAnswer};
 use holdfast_incident::{Incident, words};

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use holdfast_api::wire::Events;
-use holdfast_core::boundary::{Event, EventKind};
+use holdfast_core::boundary::{EventKind, WatchEvent};
 
 pub struct EventBatch {
-    events: Arc<Vec<Event>>,
+    events: Arc<Vec<WatchEvent>>,
     /// The events without previous values. They are created for the first watcher that did not request previous values.
-    events_without_prev_kv: Option<Arc<Vec<Event>>>,
+    events_without_prev_kv: Option<Arc<Vec<WatchEvent>>>,
 }
 
 impl EventBatch {
     /// `events`: sorted by revision.
-    pub fn new(events: Vec<Event>) -> EventBatch {
+    pub fn new(events: Vec<WatchEvent>) -> EventBatch {
         EventBatch { events: Arc::new(events), events_without_prev_kv: None }
     }
 
@@ -22,7 +22,7 @@ impl EventBatch {
         let batch = if with_prev_kv {
             &self.events
         } else {
-            let without = |event: &Event| Event { prev_kv: None, ..event.clone() };
+            let without = |event: &WatchEvent| WatchEvent { prev_kv: None, ..event.clone() };
             self.events_without_prev_kv
                 .get_or_insert_with(|| Arc::new(self.events.iter().map(without).collect()))
         };

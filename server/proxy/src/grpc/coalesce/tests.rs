@@ -15,7 +15,7 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 /// All events, and the feeds that deliver them.
 #[derive(Default)]
 struct FakeCluster {
-    events: Vec<Event>,
+    events: Vec<WatchEvent>,
     revision: i64,
     feeds: BTreeMap<FeedId, (Arc<Topic>, i64)>,
 }
@@ -60,7 +60,7 @@ impl FakeCluster {
                 version: 1,
                 lease: LeaseId(0),
             };
-            self.events.push(Event { kind, prev_kv: Some(kv.clone()), kv });
+            self.events.push(WatchEvent { kind, prev_kv: Some(kv.clone()), kv });
         }
     }
 
@@ -71,9 +71,10 @@ impl FakeCluster {
         // A resumed watch may repeat events.
         let from = if rng.random_bool(0.1) { (*next - 2).max(1) } else { *next };
         let to = from + rng.random_range(1..6);
-        let is_delivered =
-            |event: &&Event| (from..to).contains(&event.kv.mod_revision) && event.kv.key[..] == topic.key[..];
-        let events: Vec<Event> = self.events.iter().filter(is_delivered).cloned().collect();
+        let is_delivered = |event: &&WatchEvent| {
+            (from..to).contains(&event.kv.mod_revision) && event.kv.key[..] == topic.key[..]
+        };
+        let events: Vec<WatchEvent> = self.events.iter().filter(is_delivered).cloned().collect();
         *next = to.min(self.revision + 1).max(*next);
         let has_caught_up = *next == self.revision + 1;
         (has_caught_up || !events.is_empty()).then(|| WatchUpdate {
@@ -192,7 +193,7 @@ impl Simulation {
 
     fn check(&self) {
         for (key, watch) in &self.watches {
-            let is_delivered = |event: &&Event| {
+            let is_delivered = |event: &&WatchEvent| {
                 event.kv.key[..] == watch.key[..]
                     && event.kv.mod_revision >= watch.from
                     && !watch.filtered_kinds.contains(&event.kind)

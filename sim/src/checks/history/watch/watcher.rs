@@ -1,7 +1,7 @@
 //! The events and the progress notifications of one watcher.
 
 use holdfast_core::base::KeyRange;
-use holdfast_core::boundary::{Event, EventKind, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{EventKind, WatchCreate, WatchEvent, WatchResponse};
 
 use super::DeliveryContext;
 use crate::checks::{Broken, broken};
@@ -42,7 +42,7 @@ impl Watcher {
     pub fn take(
         &mut self,
         store: &Store,
-        events: &[Event],
+        events: &[WatchEvent],
         last: i64,
         context: &DeliveryContext<'_>,
     ) -> Result<(), Broken> {
@@ -72,7 +72,12 @@ impl Watcher {
     }
 
     /// Checks `prev_kv` of an event: exact, or absent if compaction may have removed it.
-    fn check_prev(&self, store: &Store, event: &Event, context: &DeliveryContext<'_>) -> Result<(), Broken> {
+    fn check_prev(
+        &self,
+        store: &Store,
+        event: &WatchEvent,
+        context: &DeliveryContext<'_>,
+    ) -> Result<(), Broken> {
         let before = event.kv.mod_revision - 1;
         // A deletion has no create revision.
         let is_create = event.kv.create_revision == event.kv.mod_revision;
