@@ -43,17 +43,57 @@ pub struct Url {
     text: String,
 }
 
+/// What is wrong with the text of a URL. It is displayed in etcd's words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UrlError {
+    text: String,
+    fault: UrlFault,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum UrlFault {
+    NoScheme,
+    ColonInFirstSegment,
+    Scheme,
+    Host,
+    Port(String),
+    NotHostAndPort,
+    Path,
+}
+
+impl fmt::Display for UrlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let UrlError { text, fault } = self;
+        match fault {
+            UrlFault::NoScheme => write!(f, "parse {text:?}: missing protocol scheme"),
+            UrlFault::ColonInFirstSegment => {
+                write!(f, "parse {text:?}: first path segment in URL cannot contain colon")
+            }
+            UrlFault::Scheme => write!(f, "URL scheme must be http, https, unix, or unixs: {text}"),
+            UrlFault::Host => write!(f, "parse {text:?}: invalid character in host name"),
+            UrlFault::Port(port) => write!(f, "parse {text:?}: invalid port {port:?} after host"),
+            UrlFault::NotHostAndPort => write!(f, "URL address does not have the form \"host:port\": {text}"),
+            UrlFault::Path => write!(f, "URL must not contain a path: {text}"),
+        }
+    }
+}
+
+impl std::error::Error for UrlError {}
+
 impl Url {
-    /// Errors: etcd's text for what is wrong with `text`.
-    pub fn parse(text: &str) -> Result<Url, String> {
+    pub fn parse(text: &str) -> Result<Url, UrlError> {
         let text = text.trim();
+        Url::parse_trimmed(text).map_err(|fault| UrlError { text: text.to_owned(), fault })
+    }
+
+    fn parse_trimmed(text: &str) -> Result<Url, UrlFault> {
         let (scheme, after) = split_scheme(text)?;
         let scheme = match scheme.as_str() {
             "http" => Scheme::Http,
             "https" => Scheme::Https,
             "unix" => Scheme::Unix,
             "unixs" => Scheme::Unixs,
-            _ => return Err(format!("URL scheme must be http, https, unix, or unixs: {text}")),
+            _ => return Err(UrlFault::Scheme),
         };
         let canonical = format!("{}:{after}", scheme.name());
         let address = after.strip_prefix("//");
@@ -70,30 +110,28 @@ impl Url {
             .chars()
             .any(|c| c.is_ascii_control() || c.is_whitespace() || "<>\"\\^`{}|@%".contains(c))
         {
-            return Err(format!("parse {text:?}: invalid character in host name"));
+            return Err(UrlFault::Host);
         }
         if !authority.starts_with('[') && authority.matches(':').count() > 1 {
             let port = &authority[authority.find(':').unwrap_or(0)..];
-            return Err(format!("parse {text:?}: invalid port {port:?} after host"));
+            return Err(UrlFault::Port(port.to_owned()));
         }
         let Ok((host, port)) = split_host_port(authority) else {
-            return Err(format!("URL address does not have the form \"host:port\": {text}"));
+            return Err(UrlFault::NotHostAndPort);
         };
         if !path.is_empty() {
-            return Err(format!("URL must not contain a path: {text}"));
+            return Err(UrlFault::Path);
         }
         let port = match port {
             "" => 0,
-            port => port
-                .parse()
-                .map_err(|_| format!("parse {text:?}: invalid port {:?} after host", format!(":{port}")))?,
+            port => port.parse().map_err(|_| UrlFault::Port(format!(":{port}")))?,
         };
         Ok(Url { scheme, host: host.replacen("%25", "%", 1), port, text: canonical })
     }
 
     /// Parses a comma-separated list. The result is sorted, without duplicates.
-    pub fn parse_list(text: &str) -> Result<Vec<Url>, String> {
-        let mut urls = text.split(',').map(Url::parse).collect::<Result<Vec<Url>, String>>()?;
+    pub fn parse_list(text: &str) -> Result<Vec<Url>, UrlError> {
+        let mut urls = text.split(',').map(Url::parse).collect::<Result<Vec<Url>, UrlError>>()?;
         urls.sort_by(|a, b| a.text.cmp(&b.text));
         urls.dedup();
         Ok(urls)
@@ -130,10 +168,10 @@ pub fn join(urls: &[Url]) -> String {
 }
 
 /// The scheme in lower case, and the text after its colon.
-fn split_scheme(text: &str) -> Result<(String, &str), String> {
+fn split_scheme(text: &str) -> Result<(String, &str), UrlFault> {
     let without_scheme = || {
         if text.split('/').next().is_some_and(|segment| segment.contains(':')) {
-            return Err(format!("parse {text:?}: first path segment in URL cannot contain colon"));
+            return Err(UrlFault::ColonInFirstSegment);
         }
         Ok((String::new(), text))
     };
@@ -141,7 +179,7 @@ fn split_scheme(text: &str) -> Result<(String, &str), String> {
         match c {
             'a'..='z' | 'A'..='Z' => {}
             '0'..='9' | '+' | '-' | '.' if at > 0 => {}
-            ':' if at == 0 => return Err(format!("parse {text:?}: missing protocol scheme")),
+            ':' if at == 0 => return Err(UrlFault::NoScheme),
             ':' => return Ok((text[..at].to_ascii_lowercase(), &text[at + 1..])),
             _ => return without_scheme(),
         }
@@ -201,7 +239,7 @@ mod tests {
             ("http://a%25b:1", "parse \"http://a%25b:1\": invalid character in host name"),
             ("http://a b:1", "parse \"http://a b:1\": invalid character in host name"),
         ] {
-            assert_eq!(Url::parse(text), Err(error.to_owned()), "{text}");
+            assert_eq!(Url::parse(text).map_err(|error| error.to_string()), Err(error.to_owned()), "{text}");
         }
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use holdfast_core::internal::codec::DecodeError;
+use holdfast_core::internal::url::UrlError;
 use holdfast_core::introduction::Objection;
 use thiserror::Error;
 use tonic::Status;
@@ -13,7 +14,7 @@ use super::dial::reason;
 #[derive(Debug, Error)]
 pub enum PeerRequestError {
     #[error("{0}")]
-    InvalidUrl(String),
+    InvalidUrl(UrlError),
     #[error("dial tcp: {0}")]
     LookUp(io::Error),
     #[error("{why}")]

@@ -47,7 +47,7 @@ fn text(field: &Value, url: &str) -> Result<String, ControlError> {
 async fn post(url: &str, path: &str, body: &Value) -> Result<Value, ControlError> {
     let invalid = |why| ControlError::InvalidUrl { url: url.to_owned(), why };
     let not_a_lab = || ControlError::NotALab(url.to_owned());
-    let Url { host, port, .. } = Url::parse(url).map_err(invalid)?;
+    let Url { host, port, .. } = Url::parse(url).map_err(|error| invalid(error.to_string()))?;
     let request = Request::post(path).header(header::HOST, format!("{host}:{port}"));
     let request = request.body(Bytes::from(body.to_string())).map_err(|error| invalid(error.to_string()))?;
     let stream = TcpStream::connect((host, port)).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
 
-use holdfast_api::text_file;
+use holdfast_api::text_file::{self, TextFileError};
 
 #[derive(Debug)]
 pub struct Profile {
@@ -20,7 +20,7 @@ pub fn variable(name: &str) -> Option<String> {
 
 impl Profile {
     /// Errors: a file cannot be read, although it exists or a variable names it.
-    pub fn read() -> Result<Profile, String> {
+    pub fn read() -> Result<Profile, TextFileError> {
         let chosen = variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE"));
         let is_named = chosen.is_some() || variable("AWS_SHARED_CREDENTIALS_FILE").is_some();
         let name = chosen.unwrap_or_else(|| "default".to_owned());
@@ -35,14 +35,14 @@ impl Profile {
     }
 }
 
-fn read_file(path_variable: &str, name: &str) -> Result<String, String> {
+fn read_file(path_variable: &str, name: &str) -> Result<String, TextFileError> {
     let usual =
         || Some(PathBuf::from(variable("HOME")?).join(".aws").join(name)).filter(|path| path.exists());
     let Some(path) = variable(path_variable).map(PathBuf::from).or_else(usual) else {
         return Ok(String::new());
     };
 
-    text_file::read(&path).map_err(|error| error.to_string())
+    text_file::read(&path)
 }
 
 fn settings_of(profile: &str, config: &str, credentials: &str) -> BTreeMap<String, String> {

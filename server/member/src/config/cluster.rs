@@ -12,6 +12,7 @@ use super::report::ConfigReport;
 use super::table::default_text;
 use super::url::{Url, join};
 use super::value::GivenFlags;
+use holdfast_core::internal::url::UrlError;
 
 const CONFLICTING_BOOTSTRAP: &str = "multiple discovery or bootstrap flags are set. \
                                      Choose one of \"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\"";
@@ -59,7 +60,7 @@ pub type MemberUrls = BTreeMap<String, Vec<Url>>;
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum ClusterError {
     #[error("error setting up initial cluster: {0}")]
-    InvalidUrl(String),
+    InvalidUrl(UrlError),
     #[error("couldn't find local name {0:?} in the initial cluster configuration")]
     NameMissing(String),
     /// `origin`: `initial` or `discovery`.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_api::go::duration;
 use holdfast_api::go::number::{NumberError, NumberFault, parse_bool, parse_int, parse_uint};
+use holdfast_core::internal::url::UrlError;
 use thiserror::Error;
 
 use super::gates::{self, GateError};
@@ -38,7 +39,7 @@ pub enum ValueError {
     #[error(transparent)]
     Uint32(NumberError),
     #[error("{0}")]
-    Url(String),
+    Url(UrlError),
     #[error("invalid value")]
     UnknownWord,
     #[error("invalid value {0:?}")]

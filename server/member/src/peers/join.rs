@@ -204,7 +204,8 @@ fn find_this_member(
     let mut this_member = None;
     for Member { id, peer_urls, .. } in members {
         let urls = peer_urls.iter().map(|url| Url::parse(url).map(|url| url.comparable()));
-        let urls: BTreeSet<String> = urls.collect::<Result<_, _>>().map_err(mismatch)?;
+        let urls: BTreeSet<String> =
+            urls.collect::<Result<_, _>>().map_err(|error| mismatch(error.to_string()))?;
         let Some((name, _)) = named.iter().find(|(_, named)| *named == urls) else {
             let why = format!("PeerURLs: no match found for existing member ({id:x}, {peer_urls:?})");
             return Err(mismatch(why));

@@ -152,7 +152,7 @@ fn urls(services: &Services) -> Result<Vec<Url>, SrvError> {
         for record in service.records.iter().flatten() {
             let host = record.target.trim_end_matches('.');
             let url = Url::parse(&format!("{}://{host}:{}", service.scheme, record.port))
-                .map_err(SrvMismatch::InvalidName)?;
+                .map_err(|error| SrvMismatch::InvalidName(error.to_string()))?;
             let is_same = |other: &&Url| (&other.host, other.port) == (&url.host, url.port);
             match urls.iter().find(is_same) {
                 Some(other) if other.scheme != url.scheme => {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_api::text_file::{self, TextFileError};
+use holdfast_core::internal::url::UrlError;
 use holdfast_core::request::Member;
 use thiserror::Error;
 
@@ -44,7 +45,7 @@ pub enum LineError {
     #[error("expected NAME=PEER_URL")]
     Form,
     #[error("{0}")]
-    Url(String),
+    Url(UrlError),
     #[error("an earlier line has the same name or URL")]
     Duplicate,
     #[error("a file may have at most {HOSTS_MAX} hosts")]
