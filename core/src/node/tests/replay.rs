@@ -4,6 +4,7 @@
 use super::*;
 use crate::boundary::PastSize;
 use crate::request::Alarm;
+use crate::state::STATE_VERSION;
 
 fn set_alarm(world: &mut World, activate: bool, alarm: Alarm) {
     let member = world.node.id();
@@ -36,6 +37,20 @@ fn only_current_alarms_are_reported_after_a_restart() {
     assert!(!world.node.is_replaying());
     set_alarm(&mut world, false, Alarm::NoSpace);
     assert!(world.notes.contains(&Note::Alarm { member, alarm: Alarm::NoSpace, is_raised: false }));
+}
+
+#[test]
+fn state_version_is_new_only_in_the_run_that_raises_it() {
+    let replayed = |world: &World| {
+        world.notes.iter().find_map(|note| match note {
+            Note::StateVersion { version: STATE_VERSION, is_replayed } => Some(*is_replayed),
+            _ => None,
+        })
+    };
+
+    let world = with_events();
+    assert_eq!(replayed(&world), Some(false));
+    assert_eq!(replayed(&world.restart(Limits::default())), Some(true));
 }
 
 #[test]

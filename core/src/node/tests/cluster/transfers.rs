@@ -42,6 +42,35 @@ fn no_snapshot_begins_for_which_raft_no_longer_waits() {
 }
 
 #[test]
+fn read_of_a_received_snapshot_may_take_many_turns() {
+    let mut cluster = TestCluster::new(3, Limits { checkpoint_piece_bytes_max: 4096, ..tight() });
+    let leader = cluster.leader();
+    let lagging = cluster.others(leader)[0];
+    for n in 0..60 {
+        if n == 20 {
+            cluster.disconnected.insert(lagging);
+        }
+        cluster.put(leader, &format!("k{n}"), &[0; 1_000]);
+    }
+    cluster.disconnected.clear();
+
+    let is_read = |input: &Input| matches!(input, Input::CheckpointRead(_));
+    cluster.until("a chunk is read", |cluster| cluster.machines[&lagging].driver.inputs.iter().any(is_read));
+    let inputs = &mut cluster.machines.get_mut(&lagging).expect("a running member").driver.inputs;
+    let late: Vec<Input> = inputs.extract_if(.., |input| is_read(input)).collect();
+
+    for _ in 0..250 {
+        cluster.round();
+        let driver = &cluster.machines[&lagging].driver;
+        assert!(!driver.inputs.iter().any(is_read), "there is one read at a time");
+        assert_ne!(driver.effects.wake_at, Some(cluster.now), "the node has nothing to do meanwhile");
+    }
+
+    cluster.machines.get_mut(&lagging).expect("a running member").driver.inputs.extend(late);
+    cluster.converge();
+}
+
+#[test]
 fn follower_continues_if_its_snapshot_acknowledgements_were_lost() {
     // The state fits in one chunk.
     let mut cluster = TestCluster::new(3, Limits { checkpoint_piece_bytes_max: 1 << 20, ..tight() });
