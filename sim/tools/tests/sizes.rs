@@ -10,7 +10,7 @@ use holdfast_sim::small::scaled_sizes;
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 17] = [
+const CONSTANTS: [(&str, &[&str]); 18] = [
     ("Seeds have clusters on both sides of it.", &["SMALL_CLUSTER_VOTERS_MAX"]),
     (
         "It decides whether a disk is slow.",
@@ -34,6 +34,7 @@ const CONSTANTS: [(&str, &[&str]); 17] = [
     ),
     ("It bounds a question about stamps. The server refuses a larger one.", &["ASKED_MAX"]),
     ("It is a fraction of the memory limit, which seeds vary.", &["CLIENTS_MIN"]),
+    ("It bounds the blocks that an operator sets.", &["BLOCKS_MAX", "BLOCK_S_MAX", "USER_BYTES_MAX"]),
     ("It is the size of a block of stamps. Most seeds fill several.", &["ROWS_MAX"]),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (

@@ -86,13 +86,13 @@ fn data_without_a_reserve_is_deleted_in_parts() {
     let mut member = Member::with_limit(4 * LIMIT_BYTES);
     member.fill(130_000, |n| put(key(n, 100), 10, 0));
 
-    // The rest of the process leaves the data only what it would have under a quarter of the limit.
-    let other_bytes = Shares::at_start(4 * LIMIT_BYTES).data_bytes - Shares::at_start(LIMIT_BYTES).data_bytes;
+    // The rest of the process leaves the node only what it would have under a quarter of the limit.
+    let other_bytes = Shares::at_start(4 * LIMIT_BYTES).peak_bytes - Shares::at_start(LIMIT_BYTES).peak_bytes;
     member.run(vec![Input::ProgramMemory(ProgramMemory { other_bytes, ..ProgramMemory::default() })]);
     assert_eq!(member.call(delete_before("l".into())), Err(Status::NoSpace));
     for end in (26_000..=130_000).step_by(26_000) {
         member.call(delete_before(key(end, 100))).expect("a fifth fits");
-        assert!(member.node.memory().data_bytes() < LIMIT_BYTES);
+        assert!(member.node.memory().used_bytes() - other_bytes < LIMIT_BYTES);
         member.compact();
     }
     assert_eq!(member.node.gauges().keys, 0);
