@@ -178,7 +178,10 @@ impl<'a> Table<'a> {
                 Err(FileError::new(item.at, what))
             }
             Some(item) => {
-                let hint = did_you_mean(item.key(), self.known_keys.split(' '));
+                let mut hint = did_you_mean(item.key(), self.known_keys.split(' '));
+                if hint.is_empty() && !self.known_keys.is_empty() {
+                    hint = format!("; there are {}", self.known_keys.trim_end().replace(' ', ", "));
+                }
                 let what = format!("unknown key `{}` in {}{hint}", item.key(), self.named());
                 Err(FileError::new(item.at, what))
             }

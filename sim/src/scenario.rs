@@ -138,7 +138,8 @@ impl Scenario {
         }
 
         let (text, _, has_errors) = UTF_8.decode(&bytes);
-        if has_errors {
+        // Zeros show UTF-16 without its mark.
+        if has_errors || text.contains('\0') {
             return Err(error(
                 "the file is not UTF-8, or UTF-16 with a byte order mark; save it as UTF-8".to_owned(),
             ));

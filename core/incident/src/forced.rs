@@ -135,7 +135,10 @@ pub fn without_forks(incident: &Incident) -> Cow<'_, Incident> {
 
 /// Whether a member has begun after a forced start, with the forced member as its leader.
 fn has_joined(timeline: &Timeline, start: ForcedStart) -> bool {
-    let follows = |entry: &TimelineEntry| matches!(entry.event, Event::Leader { leader, .. } if leader == Some(start.member));
+    let follows = |entry: &TimelineEntry| match entry.event {
+        Event::Leader { leader, .. } => leader == Some(start.member),
+        _ => false,
+    };
     timeline.entries.first().is_some_and(|first| first.at_ms > start.at_ms)
         && timeline.entries.iter().any(follows)
 }

@@ -38,6 +38,8 @@ pub enum TlsFileFault {
     Authority { number: usize, error: ParseError },
     #[error("the file has no key")]
     NoKey,
+    #[error("the file is not PEM in UTF-8, or in UTF-16 with a byte order mark")]
+    NoText,
     #[error(
         "the key is encrypted, and the server cannot request its passphrase; `openssl pkey -in FILE -out NEW` \
          decrypts it"

@@ -42,7 +42,7 @@ pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, TlsSetupError> 
 
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
         _ if is_encrypted => TlsFileFault::EncryptedKey.in_file(path),
-        pem::Error::NoItemsFound => TlsFileFault::NoKey.in_file(path),
+        pem::Error::NoItemsFound => lack(&text, TlsFileFault::NoKey).in_file(path),
         other => TlsFileFault::Pem(other).in_file(path),
     })
 }
@@ -50,9 +50,15 @@ pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, TlsSetupError> 
 /// Reads all certificates of a file. Errors: the file cannot be read or has no certificate.
 pub fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, TlsSetupError> {
     let bytes = read(path)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem_text(&bytes).as_bytes()).collect();
+    let text = pem_text(&bytes);
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let all = all.map_err(|error| TlsFileFault::Pem(error).in_file(path))?;
-    if all.is_empty() { Err(TlsFileFault::NoCertificate.in_file(path)) } else { Ok(all) }
+    if all.is_empty() { Err(lack(&text, TlsFileFault::NoCertificate).in_file(path)) } else { Ok(all) }
+}
+
+/// Why a file lacks the block that is needed. Zeros show that it is binary, or in another encoding.
+fn lack(text: &str, in_text: TlsFileFault) -> TlsFileFault {
+    if text.contains('\0') { TlsFileFault::NoText } else { in_text }
 }
 
 /// The certificates that all programs on this machine trust: those of one bundle, and of all files in some directories.
@@ -159,6 +165,7 @@ mod tests {
             (format!("{other}{key}"), "tls: private key does not match public key"),
             (certificate.clone(), "the file has no key"),
             (key.clone(), "the file has no certificate"),
+            ("-\0-\0".to_owned(), "the file is not PEM in UTF-8"),
             (certificate.clone() + &pem("ENCRYPTED PRIVATE KEY", &[0]), "the key is encrypted"),
             (certificate.clone() + &key.replace("KEY-----\nM", "KEY-----\n!"), "base64 decode error"),
             (pem("CERTIFICATE", &[0]) + &key, "x509: malformed certificate"),

@@ -115,6 +115,7 @@ fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String]) -> 
 pub fn reads(overview: &Overview, shown: &Side, heartbeat: Option<Duration>) -> Findings {
     let mut findings = Findings::default();
     let mut fastest: BTreeMap<u64, Duration> = BTreeMap::new();
+    let mut unanswered = BTreeSet::new();
     for witness in shown.witnesses.iter().filter(|it| !it.status.is_learner) {
         let id = witness.id();
         let is_explained = |problem: &Problem| {
@@ -129,11 +130,14 @@ pub fn reads(overview: &Overview, shown: &Side, heartbeat: Option<Duration>) -> 
             Some(Err(why)) => {
                 let why = format!("{why}. It reaches no majority in time, or is far behind");
                 findings.unanswered(overview, id, "a linearizable read", &why);
+                unanswered.insert(id);
             }
             None => findings.problems.push(twin(overview, witness)),
         }
     }
     let limit = heartbeat.map_or(READ_MAX, |it| it.saturating_mul(READ_HEARTBEATS_MAX).max(READ_FAST));
+    // A member with two endpoints may be slow at one, and silent at the other.
+    fastest.retain(|id, _| !unanswered.contains(id));
     for (member_id, took) in fastest.into_iter().filter(|(_, took)| *took > limit) {
         let text = format!(
             "{} needs {} for a linearizable read. The network between the members is slow, in one direction or in \

@@ -235,8 +235,7 @@ mod tests {
     }
 
     fn expiry(lease: i64, key: &str) -> TimelineEntry {
-        let end =
-            LeaseEnd { lease: lease, has_expired: true, keys: vec![key.to_owned()], ..LeaseEnd::default() };
+        let end = LeaseEnd { lease, has_expired: true, keys: vec![key.to_owned()], ..LeaseEnd::default() };
         TimelineEntry::new(lease, Event::LeaseEnded(end))
     }
 

@@ -60,7 +60,11 @@ fn accept_loss(parsed: &ParsedArgs) -> CommandResult {
         ));
     }
 
-    print(format!("The member reports: {}.\n{RISK}\n", doubt.explanation).as_bytes())?;
+    // A member that was killed at once has stored its doubt without an explanation.
+    if !doubt.explanation.is_empty() {
+        print(format!("The member reports: {}.\n", doubt.explanation).as_bytes())?;
+    }
+    print(format!("{RISK}\n").as_bytes())?;
     if !parsed.get(YES) {
         return Err(Exit::error("nothing was changed; add --yes to accept this"));
     }

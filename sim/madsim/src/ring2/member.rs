@@ -308,7 +308,9 @@ impl SimMember {
                     self.is_removed.store(!self.has_members_file(), Ordering::Relaxed);
                     self.kill(false);
                 }
-                Ok(Err(ExitReason::Halted(Halt::BadData(grounds)))) if self.is_wiped() && grounds.next_step.remedy == Some(Remedy::Replace) => {
+                Ok(Err(ExitReason::Halted(Halt::BadData(grounds))))
+                    if self.is_wiped() && grounds.next_step.remedy == Some(Remedy::Replace) =>
+                {
                     self.kill(false);
                 }
                 ended => self.end(&format!("ended by itself: {ended:?}")),
