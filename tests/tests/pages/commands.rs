@@ -14,8 +14,8 @@ use holdfast_tests::process::{built, built_simulator, clear_settings, free_port}
 use super::example::{Example, Numbers, examples};
 use super::text_of;
 
-/// Time limit of a page for each of its examples.
-const EXAMPLE_WITHIN: Duration = Duration::from_secs(60);
+/// It only ends a page that would otherwise hang. Beside the other tests, a page gets a fraction of a processor.
+const PAGE_WITHIN: Duration = Duration::from_secs(1200);
 
 /// The programs that a page may use besides ours; both Linux and macOS have them. A page's `PATH` has only those that
 /// it names, so a program that is not listed here fails on every machine, and not only on those that lack it.
@@ -84,8 +84,7 @@ impl Page {
         // On a busy machine, the start of three members or a login may take longer than a client waits by default.
         command.env("ETCDCTL_COMMAND_TIMEOUT", "60s").env("ETCDCTL_DIAL_TIMEOUT", "60s");
         let directory = scratch.path().join("page");
-        let count = u32::try_from(self.examples.len()).expect("a page has few examples");
-        let (_, output) = run(command, &directory, EXAMPLE_WITHIN * (count + 1));
+        let (_, output) = run(command, &directory, PAGE_WITHIN);
         let mut outputs = output.split("\n@@\n").skip(1);
         for example in &self.examples {
             let output = outputs.next().unwrap_or_default();
