@@ -120,14 +120,14 @@ impl Proposals {
             return consensus.propose(commands.iter().map(as_etcd));
         }
 
-        let logged = self.stamper.add_time(consensus.term(), commands);
+        let logged = self.stamper.add_time(consensus, commands);
         consensus.propose(commands.iter().cloned())?;
         self.stamper.on_logged(logged);
         Ok(())
     }
 
     fn append_change(&mut self, consensus: &mut Consensus, mut change: Bytes) -> Result<(), Dropped> {
-        let logged = self.stamper.add_time(consensus.term(), std::slice::from_mut(&mut change));
+        let logged = self.stamper.add_time(consensus, std::slice::from_mut(&mut change));
         consensus.propose_conf(change)?;
         self.stamper.on_logged(logged);
         Ok(())

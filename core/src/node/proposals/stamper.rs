@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use crate::base::{Instant, Term};
+use crate::base::{Instant, LogIndex, Term};
 use crate::boundary::Input;
 use crate::changes::ChangesQuery;
 use crate::command::Command;
+use crate::raft::Consensus;
 use crate::stamp::{ClientAddress, Envelope, LeaderTime};
 use crate::state::{STAMPS_SINCE, State};
 
@@ -26,6 +27,8 @@ pub(in crate::node) struct Stamper {
     is_supported: bool,
     /// The time of the state, and since when it has that time.
     applied: (Option<i64>, Instant),
+    /// The first entry that was not applied when this turn began.
+    first_unapplied: LogIndex,
     logged: Logged,
 }
 
@@ -48,6 +51,7 @@ impl Stamper {
             }
         }
         self.is_supported = state.version >= STAMPS_SINCE;
+        self.first_unapplied = LogIndex(state.applied.0 + 1);
 
         let applied_ms = state.kv.stamps.clock.now_ms();
         if applied_ms != self.applied.0 {
@@ -84,7 +88,8 @@ impl Stamper {
 
     /// Adds the time to the first of some valid entries, if it has changed, and removes that of an earlier leader from
     /// the others. If the entries enter the log, the result has to be passed to `on_logged`.
-    pub(super) fn add_time(&self, term: Term, entries: &mut [Bytes]) -> Logged {
+    pub(super) fn add_time(&self, consensus: &Consensus, entries: &mut [Bytes]) -> Logged {
+        let term = consensus.term();
         let mut logged =
             if self.logged.term == term { self.logged } else { Logged { term, ..Logged::default() } };
         logged.allows_envelopes |= self.is_supported;
@@ -92,7 +97,7 @@ impl Stamper {
         for entry in entries {
             // A leader that still replays its log may not know the state version. The sender of an envelope does.
             logged.allows_envelopes |= Envelope::is_on(entry);
-            let time = self.next_time(&logged);
+            let time = self.next_time(consensus, &logged);
             if time.is_some() || Envelope::has_time(entry) {
                 let (envelope, content) = Envelope::split(entry).expect("the entry is valid");
                 *entry = Envelope { time, ..envelope }.around(content);
@@ -108,13 +113,20 @@ impl Stamper {
         logged
     }
 
-    fn next_time(&self, logged: &Logged) -> Option<LeaderTime> {
+    fn next_time(&self, consensus: &Consensus, logged: &Logged) -> Option<LeaderTime> {
         let wall_ms = self.wall_ms.filter(|_| logged.allows_envelopes)?;
         match logged.time {
             Some((logged_ms, _)) if logged_ms == wall_ms => None,
             Some((_, at)) => Some(LeaderTime::new(wall_ms, self.now.since_ns(at), true)),
-            None => Some(LeaderTime::new(wall_ms, self.now.since_ns(self.applied.1), false)),
+            None => Some(LeaderTime::new(wall_ms, self.least_ns_since_last_time(consensus), false)),
         }
+    }
+
+    /// How old the last time that an earlier leader has logged is at least. More would move the log into the future.
+    fn least_ns_since_last_time(&self, consensus: &Consensus) -> u64 {
+        let has_applied_earlier_terms = self.first_unapplied > consensus.last_index()
+            || consensus.position_of(self.first_unapplied).is_some_and(|it| it.term == consensus.term());
+        if has_applied_earlier_terms { self.now.since_ns(self.applied.1) } else { 0 }
     }
 
     pub(super) fn on_logged(&mut self, logged: Logged) {
