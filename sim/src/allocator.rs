@@ -1,5 +1,5 @@
-//! The allocator of all programs and tests that run seeds. Ring 2 cannot use it, because madsim replaces the clock that
-//! it reads.
+//! The allocator of all programs and tests that run seeds. A build for madsim cannot use it, because madsim replaces
+//! the clock that it reads.
 
 use std::sync::Once;
 

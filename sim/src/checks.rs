@@ -8,10 +8,8 @@
 //!
 //! Rings 2 and 3 cannot see the log, so `crate::blackbox` searches for an order that explains their responses.
 
-#[cfg(not(madsim))]
 pub mod cluster;
 pub mod history;
-#[cfg(not(madsim))]
 mod process;
 
 use std::fmt;
@@ -116,7 +114,6 @@ use broken;
 
 /// Returns a `Violation` unless the condition holds. The text gives the numbers that were compared, and a caller adds
 /// the moment.
-#[cfg(not(madsim))]
 macro_rules! require {
     ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
         let holds: bool = $condition;
@@ -126,5 +123,4 @@ macro_rules! require {
         }
     };
 }
-#[cfg(not(madsim))]
 pub(crate) use require;

@@ -1,11 +1,10 @@
-//! Which kinds of requests and of log entries have occurred in runs. A kind that no seed reaches is not tested at all.
-
-use std::collections::BTreeSet;
+//! Which kinds of inputs, effects, requests and log entries have occurred. A kind that no seed reaches is not tested.
 
 use holdfast_core::internal::command::{Action, AuthChange, Command};
 use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
 use holdfast_core::internal::raft::Payload;
 use holdfast_core::request::{AuthRequest, Request};
+use holdfast_core::{Effect, Input};
 
 use crate::history::History;
 
@@ -15,20 +14,36 @@ macro_rules! variants {
         const ALL: &[&str] = &[$($(concat!(stringify!($type), "::", stringify!($variant)),)*)*];
 
         $(impl Variant for $type {
-            fn name(&self) -> &'static str {
+            fn number(&self) -> usize {
                 match self {
-                    $($type::$variant { .. } => concat!(stringify!($type), "::", stringify!($variant)),)*
+                    $($type::$variant { .. } => const {
+                        number_of(concat!(stringify!($type), "::", stringify!($variant)))
+                    },)*
                 }
             }
         })*
     };
 }
 
-trait Variant {
-    fn name(&self) -> &'static str;
+pub trait Variant {
+    /// The position of its name in `ALL`.
+    fn number(&self) -> usize;
+}
+
+const fn number_of(name: &str) -> usize {
+    let mut number = 0;
+    while !ALL[number].eq_ignore_ascii_case(name) {
+        number += 1;
+    }
+    number
 }
 
 variants! {
+    Input: Client Abandon Stream Peer Introduced MistakenForAnother Unreachable PeerEnded PeerDisconnected RoundTrip
+        ComparedWithEtcd Persisted Checkpointed CheckpointRead LedgerStored PasswordHashed PasswordChecked
+        DamagedCheckpoint DamagedLog ProgramMemory PrefixQuotas LossAccepted WallClock Recalled Tick;
+    Effect: Reply Deliver Evict Send Connect Disconnect Append Reclaim Checkpoint ReadCheckpoint StoreLedger
+        HashPassword CheckPassword Note Halt;
     Request: Range Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases
         MemberList MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader HandOver AlarmList AlarmSet Status Hash
         HashKv Defragment Downgrade Backup BackupHistory Changes Auth;
@@ -41,47 +56,62 @@ variants! {
     ConfChangeKind: Add Remove UpdatePeerUrls Promote;
 }
 
-/// The kinds of requests that have succeeded, and of entries that were committed.
-#[derive(Clone, Debug, Default)]
-pub struct Coverage(BTreeSet<&'static str>);
+/// The kinds of inputs and effects that have occurred, of requests that have succeeded, and of committed entries.
+#[derive(Clone, Copy, Debug)]
+pub struct Coverage([bool; ALL.len()]);
+
+impl Default for Coverage {
+    fn default() -> Coverage {
+        Coverage([false; ALL.len()])
+    }
+}
 
 impl Coverage {
-    pub fn of(history: &History) -> Coverage {
-        let mut names = BTreeSet::new();
+    pub fn insert(&mut self, variant: &impl Variant) {
+        self.0[variant.number()] = true;
+    }
+
+    pub fn insert_all(&mut self, variants: &[impl Variant]) {
+        variants.iter().for_each(|variant| self.insert(variant));
+    }
+
+    pub fn insert_history(&mut self, history: &History) {
         for op in history
             .ops
             .iter()
             .filter(|op| op.response.as_ref().is_some_and(|response| response.result.is_ok()))
         {
-            names.insert(op.request.name());
+            self.insert(&op.request);
             if let Request::Auth(request) = &op.request {
-                names.insert(request.name());
+                self.insert(request);
             }
         }
         for entry in &history.log {
             match entry.payload.clone() {
                 Payload::Empty => {}
                 Payload::Conf(bytes) => {
-                    names.extend(ConfCommand::decode(bytes).map(|command| command.change.name()))
+                    let Ok(ConfCommand { change, .. }) = ConfCommand::decode(bytes) else { continue };
+                    self.insert(&change);
                 }
                 Payload::Command(bytes) => {
                     let Ok(Command { action, .. }) = Command::decode(bytes) else { continue };
-                    names.insert(action.name());
+                    self.insert(&action);
                     if let Action::Auth(change) = &action {
-                        names.insert(change.name());
+                        self.insert(change);
                     }
                 }
             }
         }
-        Coverage(names)
     }
 
     pub fn add(&mut self, other: &Coverage) {
-        self.0.extend(&other.0);
+        for (own, others) in self.0.iter_mut().zip(other.0) {
+            *own |= others;
+        }
     }
 
-    /// The kinds that have not occurred. Questions about changes belong to the small world `stamps`.
+    /// The kinds that have not occurred.
     pub fn missing(&self) -> Vec<&'static str> {
-        ALL.iter().copied().filter(|name| !self.0.contains(name) && *name != "Request::Changes").collect()
+        ALL.iter().zip(self.0).filter(|(_, has_occurred)| !has_occurred).map(|(name, _)| *name).collect()
     }
 }

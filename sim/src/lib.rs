@@ -7,11 +7,11 @@
 //! This package has the code in which runs spend their time, and is optimised even for tests. The command line and its
 //! tools are in `sim/tools`, and ring 2 is in `sim/madsim`.
 
-#[cfg(not(madsim))]
-pub mod bad_member;
 pub mod blackbox;
 pub mod checks;
 mod counters;
+pub mod coverage;
+pub mod crash_states;
 pub mod describe;
 pub mod disk;
 pub mod disk_ops;
@@ -19,34 +19,22 @@ pub mod exceptions;
 pub mod history;
 pub mod marks;
 pub mod oracle;
+pub mod pairs;
 pub mod plan;
+pub mod record;
+pub mod replay;
+pub mod run;
 pub mod scenario;
 pub mod script;
 pub mod seeds;
+pub mod small;
 pub mod threads;
+pub mod trace;
 pub mod workload;
 pub mod workspace;
+pub mod world;
 
-// Ring 2 has a build of its own, which leaves out ring 1.
 #[cfg(not(madsim))]
 mod allocator;
-#[cfg(not(madsim))]
-pub mod coverage;
-#[cfg(not(madsim))]
-pub mod crash_states;
-#[cfg(not(madsim))]
-pub mod pairs;
-#[cfg(not(madsim))]
-pub mod record;
-#[cfg(not(madsim))]
-pub mod replay;
-#[cfg(not(madsim))]
-pub mod run;
-#[cfg(not(madsim))]
-pub mod small;
-#[cfg(not(madsim))]
-pub mod trace;
-#[cfg(not(madsim))]
-pub mod world;
 
 pub use holdfast_scenarios::rng;

@@ -15,12 +15,14 @@ use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
 use crate::small::{SmallWorld, Transcript};
-use crate::threads::{panic_message, run_each};
+use crate::threads::{panic_message, processor_count, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
 
-/// The number of seeds that `cargo test` runs, a third of them in the full mix.
-pub const TEST_SEEDS: u64 = 3300;
+/// The numbers of seeds that `cargo test` runs: in the full mix, in the small worlds on madsim, and in all.
+pub const FULL_MIX_TEST_SEEDS: u64 = 1100;
+pub const SMALL_TEST_SEEDS: u64 = 2200;
+pub const TEST_SEEDS: u64 = FULL_MIX_TEST_SEEDS + SMALL_TEST_SEEDS;
 
 /// Smallest percentage of all operations of a set of runs that must be acknowledged. It is not checked for fewer than
 /// `CHECKED_SEEDS_MIN` runs, since single runs vary widely.
@@ -90,7 +92,13 @@ impl fmt::Display for Failure {
 
 /// How the user calls the simulator, for commands that can be pasted.
 pub fn program() -> &'static str {
-    if std::env::var_os("CARGO_MANIFEST_DIR").is_some() { "cargo sim" } else { "holdfast-sim" }
+    if cfg!(madsim) {
+        "cargo sim-on-madsim"
+    } else if std::env::var_os("CARGO_MANIFEST_DIR").is_some() {
+        "cargo sim"
+    } else {
+        "holdfast-sim"
+    }
 }
 
 /// Result of a successful seed.
@@ -134,7 +142,7 @@ pub fn run_small(
 
     let trace_hash = transcript.hash();
     let result = match outcome {
-        Ok(()) => Ok(SeedReport { trace_hash, ..SeedReport::default() }),
+        Ok(()) => Ok(SeedReport { trace_hash, coverage: transcript.coverage(), ..SeedReport::default() }),
         Err(violation) => Err(Job::Small(world, seed).failure(violation, trace_hash)),
     };
     (result, transcript.take_lines())
@@ -181,7 +189,8 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<SeedReport, Violation> 
         _ => (checks::history::check(&output.history)?, replay::check_digests(&output.history, seed)?),
     };
     let mut marks = output.marks.clone();
-    let coverage = Coverage::of(&output.history);
+    let mut coverage = output.coverage;
+    coverage.insert_history(&output.history);
     marks.hit_if(Mark::UnansweredApplied, checked.unanswered_applied > 0);
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
     let pairs = Pairs::of(&output.plan, &marks);
@@ -275,6 +284,8 @@ pub enum Worlds {
     /// The full mix and the small worlds, each with its share.
     All,
     FullMix,
+    /// The small worlds, each with its share.
+    Small,
     Only(SmallWorld),
 }
 
@@ -284,6 +295,7 @@ impl Worlds {
         match self {
             Worlds::All => None,
             Worlds::FullMix => Some("full"),
+            Worlds::Small => Some("small"),
             Worlds::Only(world) => Some(world.name()),
         }
     }
@@ -313,7 +325,7 @@ pub struct SeedRunner {
 #[derive(Clone, Debug, Default)]
 pub struct SeedResults {
     pub seeds: u64,
-    /// Those of small worlds, which the other fields do not count.
+    /// Those of small worlds. Of the other figures, only the coverage includes them.
     pub small_seeds: u64,
     pub counts: Counts,
     /// For each mark, the number of runs that have hit it.
@@ -329,6 +341,22 @@ pub struct SeedResults {
 }
 
 impl SeedRunner {
+    /// The stored seeds of `cargo test`, on all processors.
+    pub fn of_test(worlds: Worlds, seeds: u64) -> SeedRunner {
+        SeedRunner {
+            base: crate::seeds::base(),
+            seeds,
+            jobs: processor_count(),
+            worlds,
+            profile: None,
+            members: None,
+            twice: false,
+            failures_max: 10,
+            until: None,
+            progress: None,
+        }
+    }
+
     /// Runs all seeds on `jobs` threads.
     pub fn run(&self) -> SeedResults {
         self.run_jobs(&|number| self.job(derive(self.base, number)))
@@ -338,6 +366,7 @@ impl SeedRunner {
     pub fn job(&self, seed: u64) -> Job {
         match self.worlds {
             Worlds::All if self.profile.is_none() && self.members.is_none() => Job::of_seed(seed),
+            Worlds::Small => Job::Small(SmallWorld::drawn_from(seed), seed),
             Worlds::Only(world) => Job::Small(world, seed),
             Worlds::All | Worlds::FullMix => {
                 let profile = self.profile.unwrap_or_else(|| Profile::of_seed(seed));

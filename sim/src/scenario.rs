@@ -7,7 +7,6 @@
 mod exact;
 mod faults;
 pub mod incident;
-#[cfg(not(madsim))]
 pub mod runner;
 mod settings;
 pub mod write;

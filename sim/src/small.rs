@@ -1,17 +1,22 @@
 //! Small worlds: each puts one feature of a few members under stress, and judges what clients and operators see.
 //!
 //! A world is a script. It knows which faults it has caused, so it can state the result of each request, and a bound
-//! for its time. Its numbers come from the manual and from its own settings, never from the core. All worlds share a
-//! `Cluster` with the checks that hold in every run: `audit` for safety, and `rest` for the end.
+//! for its time. Its numbers come from the manual and from its own settings, never from the core. All worlds run on
+//! one `Cluster`, and share the faults of `storm` and the checks of `audit`, `times` and `rest`.
 
+mod agenda;
 mod audit;
+pub mod bad_disks;
 mod calls;
 mod checkpoints;
 mod cluster;
+mod connections;
 mod denials;
 mod floods;
 mod handovers;
+mod histories;
 mod load;
+mod member;
 mod members;
 mod memory;
 mod network;
@@ -20,18 +25,22 @@ mod ports;
 mod prefixes;
 mod quotas;
 mod rest;
+mod schedule;
 mod stamps;
+mod storm;
 mod timers;
+mod times;
 mod transcript;
 mod watchers;
 
 use holdfast_scenarios::named_enum;
 
-use crate::bad_member::{self, Combination};
 use crate::checks::{Violation, require};
 use crate::rng::Rng;
+use bad_disks::Combination;
 use cluster::Cluster;
 pub use memory::scaled_sizes;
+use storm::Weights;
 pub use transcript::Transcript;
 
 named_enum! {
@@ -52,7 +61,10 @@ named_enum! {
 }
 
 /// Of 100 seeds, so many belong to the full mix.
-const FULL_MIX_PERCENT: u32 = 34;
+const FULL_MIX_PERCENT: u64 = 34;
+
+/// In the other runs, the checks find the cluster as its script has left it.
+const STORM_CHANCE: f64 = 0.6;
 
 impl SmallWorld {
     /// Of 100 seeds, so many belong to this world.
@@ -71,14 +83,27 @@ impl SmallWorld {
 
     /// `None`: the seed belongs to the full mix.
     pub fn of_seed(seed: u64) -> Option<SmallWorld> {
-        let shares = SmallWorld::ALL.map(SmallWorld::percent);
-        let drawn = Rng::named(seed, "world").weighted(&[&shares[..], &[FULL_MIX_PERCENT]].concat());
-        SmallWorld::ALL.get(drawn).copied()
+        let is_full_mix = Rng::named(seed, "full mix").below(100) < FULL_MIX_PERCENT;
+        if is_full_mix { None } else { Some(SmallWorld::drawn_from(seed)) }
+    }
+
+    /// Each with its share.
+    pub fn drawn_from(seed: u64) -> SmallWorld {
+        SmallWorld::ALL[Rng::named(seed, "world").weighted(&SmallWorld::ALL.map(SmallWorld::percent))]
+    }
+
+    fn weights(self) -> Weights {
+        match self {
+            SmallWorld::Checkpoints => Weights { disks: 6, processes: 6, ..Weights::USUAL },
+            SmallWorld::Memory | SmallWorld::Quotas => Weights { clients: 6, ..Weights::USUAL },
+            SmallWorld::Stamps | SmallWorld::Timers => Weights { clocks: 4, ..Weights::USUAL },
+            _ => Weights::USUAL,
+        }
     }
 
     pub fn run(self, seed: u64, transcript: &Transcript) -> Outcome {
         let script = match self {
-            SmallWorld::BadDisks => return bad_member::run(seed, transcript).map(drop),
+            SmallWorld::BadDisks => return bad_disks::run(seed, transcript).map(drop),
             SmallWorld::Volumes => return Combination::of_seed(seed).run(seed, transcript).map(drop),
             SmallWorld::Outages => outages::run,
             SmallWorld::Handovers => handovers::run,
@@ -90,12 +115,36 @@ impl SmallWorld {
             SmallWorld::Timers => timers::run,
             SmallWorld::Stamps => stamps::run,
         };
-
-        let mut cluster = Cluster::new(seed, transcript.clone());
-        let outcome = transcript.judge(|| script(&mut cluster).and_then(|()| cluster.come_to_rest()));
-        cluster.describe_members();
-        outcome
+        self.run_script(seed, transcript, script)
     }
+
+    /// Runs a script on a new cluster. Then come the faults and the checks that all worlds share.
+    fn run_script<T>(
+        self,
+        seed: u64,
+        transcript: &Transcript,
+        script: impl FnOnce(&mut Cluster) -> Outcome<T>,
+    ) -> Outcome<T> {
+        run_on_cluster(seed, transcript, |cluster| {
+            let result = script(cluster)?;
+            if cluster.rng.chance(STORM_CHANCE) {
+                storm::run(cluster, self.weights())?;
+            }
+            cluster.come_to_rest()?;
+            Ok(result)
+        })
+    }
+}
+
+fn run_on_cluster<T>(
+    seed: u64,
+    transcript: &Transcript,
+    course: impl FnOnce(&mut Cluster) -> Outcome<T>,
+) -> Outcome<T> {
+    let mut cluster = Cluster::new(seed, transcript.clone());
+    let outcome = transcript.judge(|| course(&mut cluster));
+    cluster.describe_members();
+    outcome
 }
 
 /// Errors: the rule that the run has broken.

@@ -41,6 +41,7 @@ use holdfast_scenarios::{FlushFault, Occurrence};
 
 use crate::checks::Violation;
 use crate::checks::cluster::Checks;
+use crate::coverage::Coverage;
 use crate::exceptions::Excuses;
 use crate::history::{History, Moment};
 use crate::marks::Marks;
@@ -90,6 +91,7 @@ pub struct RunOutput {
     /// The timelines at the end of the fault phase, if members keep them.
     pub incident: Option<Incident>,
     pub marks: Marks,
+    pub coverage: Coverage,
     pub excuses: Excuses,
     pub counts: Counts,
     /// The original plan.
@@ -225,7 +227,9 @@ impl World {
         let mut crash_points: Vec<u64> =
             self.machines.iter().map(|machine| machine.crash_point_count).collect();
         crash_points.resize(self.env.plan.members_max(), 0);
-        let Environment { history, failed, trace, record, marks, excuses, counts, performed, .. } = self.env;
+        let Environment {
+            history, failed, trace, record, marks, coverage, excuses, counts, performed, ..
+        } = self.env;
         RunOutput {
             plan: self.original_plan,
             history,
@@ -234,6 +238,7 @@ impl World {
             record,
             incident: self.ending.incident,
             marks,
+            coverage,
             excuses,
             counts,
             performed,

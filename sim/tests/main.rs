@@ -2,7 +2,7 @@
 //! wait. `cargo quick` runs them alone.
 
 mod archive;
-mod bad_member;
+mod bad_disks;
 mod ring1;
 mod scenarios;
 

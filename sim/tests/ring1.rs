@@ -1,29 +1,17 @@
-//! Ring 1: seeds of the full mix and of every small world, some of them twice.
+//! Ring 1 without madsim: the seeds of the full mix, and a sample of the small worlds. Some run twice.
 
 use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
 use holdfast_report::{Group, number, show};
 use holdfast_sim::plan::Profile;
-use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS, Worlds, draw, run_plan};
+use holdfast_sim::run::{FULL_MIX_TEST_SEEDS, SeedResults, SeedRunner, Worlds, draw, run_plan};
 
 /// The number of seeds with the group `ring-1`.
-const FULL_SEEDS: u64 = 3 * TEST_SEEDS;
+const FULL_SEEDS: u64 = 3 * FULL_MIX_TEST_SEEDS;
 
-fn runner() -> SeedRunner {
-    SeedRunner {
-        base: holdfast_sim::seeds::base(),
-        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(TEST_SEEDS, FULL_SEEDS)),
-        jobs: holdfast_sim::threads::processor_count(),
-        worlds: Worlds::All,
-        profile: None,
-        members: None,
-        twice: false,
-        failures_max: 10,
-        until: None,
-        progress: None,
-    }
-}
+/// The seeds that show the small worlds to work in the installed simulator too.
+const QUEUE_SEEDS: u64 = 200;
 
 fn show_progress(results: &SeedResults) {
     if results.seeds.is_multiple_of(500) {
@@ -43,17 +31,20 @@ fn fail_if_any(results: &SeedResults) {
 }
 
 #[test]
-fn seeds_of_every_world_pass_all_checks() {
+fn seeds_pass_all_checks() {
     let _part = super::begin_part("seeds");
     let start = Instant::now();
-    let runner = SeedRunner { progress: Some(show_progress), ..runner() };
+    let seeds =
+        number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(FULL_MIX_TEST_SEEDS, FULL_SEEDS));
+    let runner = SeedRunner { progress: Some(show_progress), ..SeedRunner::of_test(Worlds::FullMix, seeds) };
     show(&format!("ring 1: running {} seeds from the base {:#x}", runner.seeds, runner.base));
-    let all = runner.run();
+    let mut all = runner.run();
+    all.merge(SeedRunner::of_test(Worlds::Small, QUEUE_SEEDS).run());
     let summary = all.summary(start.elapsed().as_secs_f64());
     show(&format!("ring 1: {summary}"));
     rings::record(Ring::Core, &summary);
     fail_if_any(&all);
-    if runner.seeds >= TEST_SEEDS {
+    if runner.seeds >= FULL_MIX_TEST_SEEDS {
         check_coverage(&all);
     }
     if runner.seeds >= FULL_SEEDS {
@@ -64,6 +55,10 @@ fn seeds_of_every_world_pass_all_checks() {
 /// Checks that each of these happened at least once. Otherwise the runs would prove nothing.
 fn check_coverage(all: &SeedResults) {
     assert_eq!(all.lack_of_acknowledgements(), None);
+    let mut missing = all.coverage.missing();
+    missing.retain(|name| ["Input::", "Effect::", "Request::"].iter().any(|kind| name.starts_with(kind)));
+    assert!(missing.is_empty(), "inputs, effects and requests that no seed reached: {missing:?}");
+
     let counts = &all.counts;
     let checked = &all.checked;
     let covered = [
@@ -106,15 +101,8 @@ fn check_rare_situations(all: &SeedResults) {
 #[test]
 fn repeated_seed_has_an_identical_trace() {
     let _part = super::begin_part("repeated seeds");
-    let runner = runner();
-    fail_if_any(
-        &SeedRunner {
-            seeds: runner.seeds.div_ceil(Group::Ring1.sample_or_full(40, 20)),
-            twice: true,
-            ..runner
-        }
-        .run(),
-    );
+    let seeds = Group::Ring1.sample_or_full(80, 500);
+    fail_if_any(&SeedRunner { twice: true, ..SeedRunner::of_test(Worlds::All, seeds) }.run());
 }
 
 #[test]

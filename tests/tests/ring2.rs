@@ -1,5 +1,5 @@
-//! Runs the tests of ring 2 as part of a plain `cargo test`. The simulated machine needs other flags for rustc, so a
-//! second cargo builds and runs it in a target directory of its own.
+//! Runs ring 2 and the small worlds as part of a plain `cargo test`. madsim needs other flags for rustc, so a second
+//! cargo builds and runs them in a target directory of its own.
 
 use std::io::{self, BufRead, BufReader};
 
@@ -30,7 +30,7 @@ const SUMMARY_FIELDS: [&str; 11] = [
 const NICE: i32 = 5;
 
 pub fn run() {
-    let mut part = Part::begin("build of ring 2");
+    let mut part = Part::begin("build for madsim");
     let (output, writer) = io::pipe().expect("the system has another pipe");
     let mut child = cargo(&workspace())
         .args([Group::Ring2.sample_or_full("madsim-sample", "madsim-test"), "--", "--nocapture"])
@@ -40,6 +40,7 @@ pub fn run() {
         .expect("cargo, which runs this test, can be run again");
     setpriority_process(Some(Pid::from_child(&child)), NICE).expect("it is a child process");
     let mut has_run = false;
+    let mut has_run_worlds = false;
     for line in BufReader::new(output).lines() {
         let line = line.expect("cargo and the tests print text");
         // The harness shows this only after a failure.
@@ -50,12 +51,17 @@ pub fn run() {
                 |field: &&str| field.split_once('=').is_some_and(|(name, _)| SUMMARY_FIELDS.contains(&name));
             let selected: Vec<_> = fields.split(' ').filter(is_selected).collect();
             rings::record(Ring::Shell, &selected.join(" "));
+        } else if let Some((_, fields)) = line.split_once("small-worlds seeds=") {
+            has_run_worlds = true;
+            let seed_count = fields.split(' ').next().expect("a text has a first part");
+            rings::record(Ring::Core, &format!("seeds={seed_count} small={seed_count}"));
         } else if line.trim_start().starts_with("Finished ") {
-            drop(std::mem::replace(&mut part, Part::begin("ring 2")));
+            drop(std::mem::replace(&mut part, Part::begin("ring 2 and small worlds")));
         } else if line.contains("Compiling holdfast") || line.ends_with(" seeds have run") {
             show(&format!("ring 2: {}", line.trim()));
         }
     }
-    assert!(child.wait().expect("it is a child process").success(), "ring 2 has failed");
+    assert!(child.wait().expect("it is a child process").success(), "a test on madsim has failed");
     assert!(has_run, "ring 2 has run no seeds");
+    assert!(has_run_worlds, "the small worlds have run no seeds");
 }

@@ -1,4 +1,4 @@
-//! The rules that need no cluster. `sim/src/bad_member` tries them together.
+//! The rules that need no cluster. `sim/src/small/bad_disks` tries them together.
 
 use super::processes::{Hearing, Processes};
 use super::{HostReport, Remains};

@@ -1,5 +1,5 @@
 //! Ring 2. Runs only with `--cfg madsim`: `cargo madsim-test`, or through `tests/tests/ring2.rs`. The samples
-//! are small, because a plain `cargo test` runs them without optimisation.
+//! are small, because a plain `cargo test` optimises only the core.
 #![cfg(madsim)]
 
 use std::collections::BTreeMap;

@@ -25,6 +25,7 @@ mod replies;
 mod reports;
 mod rest;
 mod stalls;
+mod stamps;
 pub mod takeover;
 pub mod timeline;
 pub mod to_etcd;
@@ -38,6 +39,7 @@ use holdfast_core::boundary::{EtcdDifference, Input, Note};
 use holdfast_core::request::{AuthRequest, Request, Response};
 use holdfast_core::{Effect, Status};
 
+use self::stamps::check_stamp;
 use super::process::ProcessChecks;
 use crate::checks::history::matching::goes_through_log;
 use crate::history::{Digest, Leadership, LogEntry, RecordedResponse};
@@ -292,6 +294,7 @@ impl Checks {
         self.check_refusal(env, m, op, result);
         if let Ok(response) = result {
             self.check_response_memory(env, machines, m, waiter, response);
+            check_stamp(env, machines, m, op, response);
         }
         self.check_sliced(env, m, op, result);
         work::check_backup_chunk(env, m, result);

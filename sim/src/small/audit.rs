@@ -2,7 +2,7 @@
 //!
 //! Each value is put once, and each acknowledged write has its revision. So no search and no view of the log is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::base::{KeyValue, LeaseId};
@@ -26,6 +26,8 @@ struct Writes<'a> {
     /// By the number of the value.
     puts: BTreeMap<&'a [u8], Put<'a>>,
     keys: BTreeMap<&'a [u8], KeyHistory>,
+    /// Whether the clients of another cluster may have written too.
+    has_foreign_values: bool,
 }
 
 struct Put<'a> {
@@ -45,12 +47,20 @@ struct KeyHistory {
 
 impl Cluster {
     pub(super) fn audit(&self) -> Outcome {
-        let mut writes = Writes::default();
+        let mut writes = Writes { has_foreign_values: self.past.is_foreign, ..Writes::default() };
         self.calls.list.iter().for_each(|call| writes.add_puts(call));
         self.calls.list.iter().for_each(|call| writes.add_deletion(call));
 
-        for call in &self.calls.list {
+        let mut revisions = BTreeSet::new();
+        for call in self.calls.list.iter().filter(|call| !call.is_void) {
             let revision = revision_of_write(call);
+            require!(
+                "write",
+                "one-write-per-revision",
+                revision.is_none_or(|revision| revisions.insert(revision)),
+                "{}, but another write has that revision",
+                call.describe(self.now_ns)
+            );
             require!(
                 "real_time",
                 "small-write-order",
@@ -96,6 +106,11 @@ pub(super) fn revision_of_write(call: &Call) -> Option<i64> {
     Some(call.response()?.header()?.revision).filter(|_| has_changed)
 }
 
+/// The revision that a write has in the present history.
+fn certain_revision_of(call: &Call) -> Option<i64> {
+    revision_of_write(call).filter(|_| !call.is_void)
+}
+
 /// Source: docs/use/guarantees.md, "Errors and timeouts".
 fn has_no_effect(call: &Call) -> bool {
     matches!(
@@ -116,7 +131,7 @@ fn contains(key: &[u8], first: &Bytes, end: &Bytes) -> bool {
 
 impl<'a> Writes<'a> {
     fn add_puts(&mut self, call: &'a Call) {
-        let revision = revision_of_write(call);
+        let revision = certain_revision_of(call);
         for request in puts_of(&call.request) {
             self.puts.insert(&request.value[..NUMBER_LEN], Put { request, call, revision });
 
@@ -133,8 +148,8 @@ impl<'a> Writes<'a> {
         let later = self.keys.iter_mut().skip_while(|(key, _)| **key < &first[..]);
 
         for (_, history) in later.take_while(|(key, _)| contains(key, first, range_end)) {
-            history.changes.extend(revision_of_write(call).map(|revision| (revision, false)));
-            history.may_vanish |= call.response().is_none() && !has_no_effect(call);
+            history.changes.extend(certain_revision_of(call).map(|revision| (revision, false)));
+            history.may_vanish |= (call.is_void || call.response().is_none()) && !has_no_effect(call);
         }
     }
 
@@ -143,6 +158,9 @@ impl<'a> Writes<'a> {
         let key = String::from_utf8_lossy(&kv.key);
         let put = kv.value.get(..NUMBER_LEN).and_then(|number| self.puts.get_mut(number));
         let put = put.filter(|put| put.request.key == kv.key[..] && put.request.value == kv.value);
+        if put.is_none() && self.has_foreign_values {
+            return Ok(());
+        }
         require!("read", "small-value-was-put", put.is_some(), "no client has put the value of {key}");
 
         let Put { call, revision, .. } = put.expect("that was required");

@@ -8,6 +8,7 @@ use holdfast_core::request::{
 };
 use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
 
+use super::audit::revision_of_write;
 use super::cluster::{Cluster, Due, RECOVERY_NS};
 use super::{Outcome, ms, require};
 use crate::describe;
@@ -26,7 +27,10 @@ pub struct Calls {
     pub user: Option<&'static str>,
     /// The client of the next calls, below 16. `None`: each has its own, and passes the ports like a step of a lock.
     pub client: Option<u16>,
-    value_count: u64,
+    /// The number in the last value that was put.
+    pub value_count: u64,
+    /// The acknowledged writes that have changed a key.
+    pub write_count: u64,
 }
 
 pub struct Call {
@@ -42,6 +46,8 @@ pub struct Call {
     pub reply: Option<Reply>,
     /// Whether the load has sent it, and not the script.
     pub is_of_load: bool,
+    /// Whether its response may belong to a history that was given up. A write may then have any effect.
+    pub is_void: bool,
     /// Whether its client has left, or its process has ended.
     pub is_given_up: bool,
     /// How long its client takes to read a large response, and whether it is doing so.
@@ -98,7 +104,10 @@ impl Calls {
     pub fn put(&mut self, key: &str, value_len: u64) -> PutRequest {
         self.value_count += 1;
         let mut value = format!("{:08}", self.value_count).into_bytes();
-        value.resize(value.len().max(value_len as usize), b'v');
+
+        // Zeros look like unwritten sectors.
+        let filler = if self.value_count.is_multiple_of(2) { 0 } else { b'v' };
+        value.resize(value.len().max(value_len as usize), filler);
         PutRequest { key: bytes(key), value: value.into(), ..PutRequest::default() }
     }
 
@@ -184,6 +193,7 @@ impl Cluster {
             known_revision: self.calls.revision,
             reply: None,
             is_of_load: false,
+            is_void: self.past.is_given_up,
             is_given_up: false,
             reading_ns: 0,
             is_being_read: false,
@@ -307,16 +317,23 @@ impl Cluster {
         let number = number_of(waiter);
         let is_held = self.node(m).holds_response(waiter);
         let revision = result.as_ref().ok().and_then(Response::header).map_or(0, |header| header.revision);
-        self.calls.revision = self.calls.revision.max(revision);
 
         let call = &mut self.calls.list[number];
         let earlier = call.answer(self.now_ns, result);
         require!("reply", "small-one-reply", earlier.is_none(), "{} again", call.describe(self.now_ns));
 
+        self.calls.write_count += u64::from(revision_of_write(call).is_some());
+        if call.response().is_some() {
+            self.transcript.cover(std::slice::from_ref(&call.request));
+        }
+        if !call.is_void {
+            self.calls.revision = self.calls.revision.max(revision);
+        }
+
         call.is_being_read = is_held;
         let reading_ns = if call.is_given_up { 0 } else { call.reading_ns };
         if is_held && reading_ns != NEVER {
-            self.schedule(reading_ns, Due::ResponseRead { call: number });
+            self.add_to_agenda(reading_ns, Due::ResponseRead { call: number });
         }
 
         let call = &self.calls.list[number];

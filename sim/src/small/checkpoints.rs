@@ -12,7 +12,8 @@ use holdfast_core::{Instant, Request, Response};
 use holdfast_scenarios::Damage;
 
 use super::calls::delete;
-use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS};
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, RECOVERY_NS};
+use super::member::Member;
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;

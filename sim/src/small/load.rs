@@ -35,9 +35,11 @@ impl Cluster {
     }
 
     pub(super) fn send_load(&mut self) {
-        let Some(interval_ns) = self.load.interval_ns else { return self.schedule(HEARTBEAT_NS, Due::Load) };
+        let Some(interval_ns) = self.load.interval_ns else {
+            return self.add_to_agenda(HEARTBEAT_NS, Due::Load);
+        };
         let after_ns = self.rng.below(2 * interval_ns);
-        self.schedule(after_ns, Due::Load);
+        self.add_to_agenda(after_ns, Due::Load);
 
         let m = self.rng.below(self.members.len() as u64) as usize;
         let is_serving = self.members[m].driver.as_ref().is_some_and(|driver| driver.is_serving);

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::internal::driver::{Driver, Setup};
+use holdfast_core::internal::driver::Setup;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::storage::ledger;
-use holdfast_core::{Instant, Request, Response, Status};
+use holdfast_core::{Request, Response, Status};
 use holdfast_scenarios::Damage;
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
+use super::connections::url_of;
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
 use crate::world::boot::bootstrap;
@@ -63,7 +64,7 @@ impl Operator<'_> {
 
     fn addition(&self, is_learner: bool) -> Request {
         let m = self.cluster.members.len();
-        Request::MemberAdd { peer_urls: vec![format!("http://m{m}:2380")], is_learner, unix_s: m as u64 }
+        Request::MemberAdd { peer_urls: vec![url_of(m)], is_learner, unix_s: m as u64 }
     }
 
     /// Adds a member, and prepares its machine. Returns its number.
@@ -198,7 +199,7 @@ impl Operator<'_> {
     /// With a damaged ledger, a member waits until it has met all voters. This one reaches only the leader.
     fn start_in_doubt(&mut self, m: usize, leader: usize) -> Outcome {
         let follower = self.cluster.other_than(&[leader]);
-        self.cluster.network.severed = Some([m, follower]);
+        self.cluster.network.severed.insert([m, follower]);
         self.cluster.members[m].disk.damage(ledger::FILE, 0, Damage::Bit(0));
 
         self.cluster.start(m)?;
@@ -207,7 +208,7 @@ impl Operator<'_> {
 
     fn remove(&mut self, endpoint: usize, m: usize) -> Outcome {
         let id = self.cluster.id(m);
-        self.cluster.members[m].may_stop = true;
+        self.cluster.members[m].is_removed = true;
         self.cluster.load.spared.push(m);
 
         self.cluster.succeed(endpoint, Request::MemberRemove { id }, "the other voters are healthy")?;
@@ -262,15 +263,12 @@ impl Operator<'_> {
             ms(within_ns)
         );
 
-        let member = &self.cluster.members[m];
-        if Driver::start(&member.disk, &member.setup, 1, Instant(0)).is_ok() {
-            self.cluster.start(m)?;
-            self.cluster.pass(STOP_NS)?;
+        self.cluster.start(m)?;
+        self.cluster.pass(STOP_NS)?;
+        let is_serving = self.cluster.members[m].is_serving();
+        require!("members", "removed-member-stays-out", !is_serving, "m{m} serves again after a restart");
 
-            let is_serving = self.cluster.members[m].driver.as_ref().is_some_and(|driver| driver.is_serving);
-            require!("members", "removed-member-stays-out", !is_serving, "m{m} serves again after a restart");
-            self.cluster.kill(m);
-        }
+        self.cluster.kill(m);
         Ok(())
     }
 

@@ -7,8 +7,9 @@ use holdfast_core::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnReque
 use holdfast_core::{Request, Response, Status};
 
 use super::calls::{Call, NEVER, bytes, delete, list};
-use super::cluster::{Cluster, HEARTBEAT_NS, Member, REQUEST_NS};
+use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::load::PREFIX;
+use super::member::Member;
 use super::watchers::WatcherState;
 use super::{Outcome, denials, floods, require};
 use crate::plan::{MS, SECOND};

@@ -1,35 +1,48 @@
-//! The connections between the members of a small world. They keep the order of messages, and lose none by themselves.
+//! The network between members. Introductions and messages share it, and meet the same faults.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-use holdfast_core::Input;
-use holdfast_core::base::MemberId;
+use holdfast_core::base::{Lsn, MemberId};
+use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::PeerMessage;
 
-use super::cluster::{Cluster, Due};
-use crate::plan::SECOND;
+use super::cluster::Cluster;
+use crate::plan::MS;
 
+/// By default, it keeps the order of packets, and loses none.
 #[derive(Default)]
 pub struct Network {
     pub one_way_ns: u64,
-    /// The members whose messages vanish in both directions, without an error.
+    /// The members whose packets vanish in both directions, without an error.
     pub silenced: BTreeSet<usize>,
-    /// Two members between which they vanish.
-    pub severed: Option<[usize; 2]>,
+    /// Pairs of members between which they vanish.
+    pub severed: BTreeSet<[usize; 2]>,
+    /// The members that reach each other, but not the rest.
+    pub cut_off: BTreeSet<usize>,
     /// The members whose connections are broken. Senders learn that their messages are lost.
     pub broken: BTreeSet<usize>,
-    /// A member whose messages take this much longer in both directions.
+    /// A member whose packets take this much longer in both directions.
     pub distant: Option<(usize, u64)>,
+    pub disorder: Disorder,
     /// The next message of this kind vanishes.
     pub lost: Option<fn(&PeerMessage) -> bool>,
     /// The messages that this member receives are also kept in `copies`, each with its sender.
     pub tapped: Option<usize>,
     pub copies: Vec<(usize, PeerMessage)>,
     pub sent: Sent,
-    /// The pairs of processes that have accepted each other, the lower number first.
-    met: BTreeSet<(usize, usize)>,
-    /// When the last message of each sender arrives at each receiver.
+    /// When the last packet of each sender arrives at each receiver, apart from late ones.
     arrivals_ns: BTreeMap<(usize, usize), u64>,
+}
+
+/// The chances that a packet is lost, that later ones overtake it, and that it also arrives a second time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Disorder {
+    pub loss: f64,
+    pub lateness: f64,
+    pub repetition: f64,
+    /// The longest delay of a late or repeated packet.
+    pub delay_ns_max: u64,
 }
 
 /// What all members have sent.
@@ -41,6 +54,52 @@ pub struct Sent {
     pub chunk_bytes: u64,
 }
 
+/// A process of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sender {
+    pub m: usize,
+    pub run: u64,
+    pub id: MemberId,
+}
+
+/// What one process sends to another.
+#[derive(Clone)]
+pub(super) enum Packet {
+    /// Opens a connection to the member with this id.
+    Hello {
+        to: MemberId,
+        introduced: Box<Introduced>,
+    },
+    /// The response to a hello.
+    Greeting {
+        is_refused: bool,
+        introduced: Box<Introduced>,
+    },
+    /// The response to the hello of a member that has been removed.
+    Dismissal,
+    /// Repeats the introduction on an open connection.
+    Probe(Box<Introduced>),
+    Message(PeerMessage),
+}
+
+/// An introduction, with what only the simulator knows about its sender.
+#[derive(Clone)]
+pub(super) struct Introduced {
+    pub introduction: Introduction,
+    /// The last frame on its disk, if it serves clients.
+    pub frame: Option<Lsn>,
+}
+
+/// What reaches a process from the network.
+pub(super) enum Arrival {
+    Packet(Sender, Packet),
+    /// Its messages to a member were lost, and perhaps that member has ended.
+    Loss {
+        of: MemberId,
+        has_ended: bool,
+    },
+}
+
 impl Network {
     pub fn new(one_way_ns: u64) -> Network {
         Network { one_way_ns, ..Network::default() }
@@ -50,22 +109,30 @@ impl Network {
         2 * self.one_way_ns
     }
 
-    pub(super) fn forget(&mut self, m: usize) {
-        self.met.retain(|(one, other)| *one != m && *other != m);
+    pub fn is_silent(&self, one: usize, other: usize) -> bool {
+        self.silenced.contains(&one)
+            || self.silenced.contains(&other)
+            || self.severed.contains(&[one, other])
+            || self.severed.contains(&[other, one])
+            || self.cut_off.contains(&one) != self.cut_off.contains(&other)
     }
 
-    fn is_silent(&self, one: usize, other: usize) -> bool {
-        let is_severed = self.severed.is_some_and(|pair| pair.contains(&one) && pair.contains(&other));
-        is_severed || self.silenced.contains(&one) || self.silenced.contains(&other)
-    }
-
-    fn is_broken(&self, one: usize, other: usize) -> bool {
+    pub(super) fn is_broken(&self, one: usize, other: usize) -> bool {
         self.broken.contains(&one) || self.broken.contains(&other)
     }
 }
 
+/// Its faults.
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Network { silenced, severed, cut_off, broken, distant, disorder, .. } = self;
+        write!(f, "silenced {silenced:?}, severed {severed:?}, cut off {cut_off:?}, broken {broken:?}, ")?;
+        write!(f, "distant {distant:?}, and {disorder:?}")
+    }
+}
+
 impl Sent {
-    fn count(&mut self, message: &PeerMessage) {
+    pub(super) fn count(&mut self, message: &PeerMessage) {
         match message {
             PeerMessage::Forward { commands } => self.forwarded_count += commands.len() as u64,
             PeerMessage::Raft(message) => self.entry_count += message.get_entries().len() as u64,
@@ -76,101 +143,63 @@ impl Sent {
 }
 
 impl Cluster {
-    /// Ends all faults of the network.
+    /// Ends all faults of the network. Packets that are on their way still arrive.
     pub fn heal(&mut self) {
         self.log(|| "the network heals".to_owned());
         self.network.silenced.clear();
-        self.network.severed = None;
+        self.network.severed.clear();
+        self.network.cut_off.clear();
         self.network.broken.clear();
         self.network.distant = None;
+        self.network.disorder = Disorder::default();
         self.network.lost = None;
-        self.schedule(self.network.round_trip_ns(), Due::Introductions { repeats: false });
+        self.running().for_each(|m| self.connect_now(m));
     }
 
-    pub(super) fn send_message(&mut self, from: usize, id: MemberId, message: PeerMessage) {
-        let to = (0..self.members.len()).find(|m| self.id(*m) == id);
-        self.network.sent.count(&message);
-
-        if self.network.lost.take_if(|is_lost| is_lost(&message)).is_some() {
-            return self.log(|| format!("a message of m{from} is lost"));
-        }
-        if to.is_some_and(|to| self.network.is_silent(from, to)) {
+    /// Sends a packet from one running process to another.
+    pub(super) fn transmit(&mut self, from: usize, to: usize, packet: Packet) {
+        let Disorder { loss, lateness, repetition, delay_ns_max } = self.network.disorder;
+        if self.network.is_silent(from, to) || self.rng.chance(loss) {
             return;
         }
-        let is_open = |to: &usize| {
-            self.network.met.contains(&(from.min(*to), from.max(*to))) && !self.network.is_broken(from, *to)
-        };
-        let Some(to) = to.filter(is_open) else {
-            return self.schedule(self.network.one_way_ns, Due::Loss { m: from, of: id, has_ended: false });
-        };
 
+        let sender = self.sender(from);
+        if self.rng.chance(repetition) {
+            let delay_ns = self.rng.log_between(MS, delay_ns_max);
+            self.let_arrive(to, delay_ns, Arrival::Packet(sender, packet.clone()));
+        }
+
+        let is_late = self.rng.chance(lateness);
+        let takes_ns =
+            if is_late { self.rng.log_between(MS, delay_ns_max) } else { self.time_in_order_ns(from, to) };
+        self.let_arrive(to, takes_ns, Arrival::Packet(sender, packet));
+    }
+
+    fn time_in_order_ns(&mut self, from: usize, to: usize) -> u64 {
         let network = &mut self.network;
         let delay_ns = network.distant.filter(|(m, _)| [from, to].contains(m)).map_or(0, |(_, ns)| ns);
         let takes_ns = self.rng.between(network.one_way_ns / 2, network.one_way_ns) + delay_ns;
+
         let arrival_ns = network.arrivals_ns.entry((from, to)).or_default();
         *arrival_ns = (self.now_ns + takes_ns).max(*arrival_ns);
-
-        let after_ns = *arrival_ns - self.now_ns;
-        self.schedule(after_ns, Due::Message { from, to, message });
+        *arrival_ns - self.now_ns
     }
 
-    pub(super) fn deliver(&mut self, from: usize, to: usize, message: PeerMessage) {
-        if self.network.tapped == Some(to) {
-            self.network.copies.push((from, message.clone()));
-        }
-
-        let from = self.id(from);
-        let receiver = &mut self.members[to];
-        if let Some(driver) = receiver.driver.as_mut().filter(|_| !receiver.disconnected.contains(&from)) {
-            driver.inputs.push(Input::Peer { from, message });
-        }
+    /// It is lost unless the current process of `m` lives until then.
+    pub(super) fn let_arrive(&mut self, m: usize, after_ns: u64, arrival: Arrival) {
+        self.disturbed_until_ns = self.disturbed_until_ns.max(self.now_ns + after_ns);
+        self.members[m].connections.arrivals.add(self.now_ns + after_ns, arrival);
     }
 
     /// The other members find the port of an ended process closed.
     pub(super) fn announce_end(&mut self, ended: usize) {
-        for m in self.running().filter(|m| !self.network.is_silent(*m, ended)).collect::<Vec<_>>() {
-            let after_ns = self.network.one_way_ns + self.network.round_trip_ns();
-            self.schedule(after_ns, Due::Loss { m, of: self.id(ended), has_ended: true });
-        }
-    }
-
-    pub fn report_loss(&mut self, m: usize, of: MemberId, has_ended: bool) {
-        let Some(driver) = &mut self.members[m].driver else { return };
-        driver.inputs.push(Input::Unreachable { member: of });
-        if has_ended {
-            driver.inputs.push(Input::PeerEnded(of));
-        }
-    }
-
-    /// Connects the processes that have not met. `repeats`: the others exchange their positions, as once a second.
-    pub(super) fn introduce_all(&mut self, repeats: bool) {
-        if repeats {
-            self.schedule(SECOND, Due::Introductions { repeats });
-        }
-        for other in 0..self.members.len() {
-            for one in 0..other {
-                if repeats || !self.network.met.contains(&(one, other)) {
-                    self.introduce(one, other);
-                }
+        let after_ns = self.network.one_way_ns + self.network.round_trip_ns();
+        let of = self.id(ended);
+        for m in self.running() {
+            let has_its_address = self.members[m].connections.addresses.get(&of) == Some(&ended);
+            if has_its_address && !self.network.is_silent(m, ended) {
+                self.let_arrive(m, after_ns, Arrival::Loss { of, has_ended: true });
             }
-        }
-    }
-
-    fn introduce(&mut self, one: usize, other: usize) {
-        let [first, second] = self.members.get_disjoint_mut([one, other]).expect("they are two");
-        let is_paused = first.paused_until_ns.max(second.paused_until_ns) > self.now_ns;
-        let is_cut = self.network.is_silent(one, other) || self.network.is_broken(one, other);
-        let (Some(first_driver), Some(second_driver)) = (&mut first.driver, &mut second.driver) else {
-            return;
-        };
-
-        let has_disconnected = first.disconnected.contains(&second_driver.node.id())
-            || second.disconnected.contains(&first_driver.node.id());
-        if is_paused || is_cut || has_disconnected {
-            return;
-        }
-        if first_driver.meet(second_driver) {
-            self.network.met.insert((one, other));
         }
     }
 }

@@ -252,7 +252,8 @@ fn restart_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 
 fn pause_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     let outage_ns = silent_failover_ns(cluster);
-    cluster.members[roles.leader].paused_until_ns = cluster.now_ns + outage_ns + cluster.rng.below(SECOND);
+    let pause_ns = outage_ns + cluster.rng.below(SECOND);
+    cluster.pause(roles.leader, pause_ns);
     cluster.pass(SECOND)?;
     Ok(Cost { outage_ns, election_count: 1, snapshot_count: 1, victim: Some(roles.leader) })
 }

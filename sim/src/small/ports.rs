@@ -11,7 +11,8 @@ use holdfast_core::internal::memory::ProgramMemory;
 use holdfast_core::{ClientAddress, Input, Instant, Response, Status};
 
 use super::calls::{Call, NEVER, number_of};
-use super::cluster::{Cluster, Member, REQUEST_NS};
+use super::cluster::{Cluster, REQUEST_NS};
+use super::member::Member;
 use super::{Outcome, require};
 
 /// The sizes of the account, scaled down with the limit.

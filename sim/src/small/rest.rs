@@ -13,14 +13,11 @@ use holdfast_core::storage::wal::watermark;
 use holdfast_core::{Instant, Request};
 
 use super::calls::{NEVER, bytes, end_of};
-use super::cluster::{Cluster, RECOVERY_NS};
+use super::cluster::{Cluster, LEDGER_NS, RECOVERY_NS};
 use super::watchers::WatcherState;
 use super::{Outcome, require};
 use crate::plan::SECOND;
 use crate::world::boot::recover_disk;
-
-/// "Members tell each other their positions once a second, and store them within ten seconds" (guarantees.md).
-const LEDGER_NS: u64 = 11 * SECOND + SECOND / 2;
 
 impl Cluster {
     pub(super) fn come_to_rest(&mut self) -> Outcome {
@@ -33,6 +30,7 @@ impl Cluster {
         self.catch_up()?;
         self.read_everything()?;
         self.audit()?;
+        self.check_times()?;
 
         (0..self.watchers.len()).for_each(|number| self.close_watcher(number));
         self.await_empty_hands()?;
@@ -129,13 +127,14 @@ impl Cluster {
         let frame_of =
             |m: usize| self.members[m].driver.as_ref()?.flushed.as_ref().map(|append| append.through);
         let frames: Vec<Lsn> = (0..self.members.len()).map(|m| frame_of(m).unwrap_or_default()).collect();
-        self.pass(LEDGER_NS)?;
+        self.pass(LEDGER_NS + SECOND / 2)?;
 
         for m in self.running() {
             let contents = self.members[m].disk.read_whole(ledger::FILE);
             let ledger = contents.and_then(|contents| Ledger::decode(contents).ok()).unwrap_or_default();
 
-            for other in self.running().filter(|other| *other != m) {
+            // A member that has recovered from a loss gives other numbers to its runs and frames.
+            for other in self.running().filter(|other| *other != m && !self.past.bad_disks.contains(other)) {
                 let stored = ledger.frame_of(self.id(other), self.node(other).epoch());
                 require!(
                     "durability",
@@ -247,7 +246,8 @@ impl Cluster {
     /// Compares the state of a member with those that others have had, if it is the one after this entry.
     pub(super) fn compare_state(&mut self, m: usize, index: u64) -> Outcome {
         let node = self.node(m);
-        if node.state().applied.0 != index || node.is_applying() || node.is_loading() {
+        let is_at_index = node.state().applied.0 == index && !node.is_applying() && !node.is_loading();
+        if !is_at_index || self.members[m].is_bad {
             return Ok(());
         }
 
@@ -287,7 +287,9 @@ impl Cluster {
 
     /// Checks that a checkpoint which a member reports as written has the state after its entry.
     pub(super) fn check_written(&self, m: usize, index: LogIndex) -> Outcome {
-        if self.members[m].disk.counts.damaged > 0 {
+        let has_begun_while_bad =
+            !self.past.bad_disks.is_empty() && !self.state_hashes.contains_key(&index.0);
+        if has_begun_while_bad || self.members[m].disk.counts.damaged > 0 {
             return Ok(());
         }
         let found = self.found_after_power_loss(m)?;

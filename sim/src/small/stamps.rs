@@ -1,10 +1,9 @@
 //! Users change keys, leases and roles, while leaders change, members lag, clocks are wrong, and the cluster is
 //! upgraded. Every member must then know who made each change, and when. An auditor follows the trail meanwhile.
 
-mod truth;
+mod trail;
 
-use std::ops::Range;
-
+use holdfast_core::Request;
 use holdfast_core::base::LeaseId;
 use holdfast_core::internal::changes::{
     ChangesAnswer, ChangesQuery, Position, TrailEntry, TrailId, TrailPage,
@@ -12,10 +11,9 @@ use holdfast_core::internal::changes::{
 use holdfast_core::internal::state::{STAMPS_SINCE, STATE_VERSION};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{AuthRequest, LeaseGrantRequest, PutRequest, Secret};
-use holdfast_core::{Request, Response};
 
-use super::calls::Call;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
+use super::times::answer_of;
 use super::{Outcome, require};
 use crate::plan::{MS, SECOND};
 use crate::world::true_ms;
@@ -28,14 +26,8 @@ const YEAR_MS: i64 = 365 * 24 * 60 * MINUTE_MS;
 /// What the script knows besides the calls of its clients.
 struct Script<'a> {
     cluster: &'a mut Cluster,
-    /// All clocks differ from the true time by at most this, unless they are wrong.
-    skew_ms: i64,
     /// How far a wrong clock is ahead.
     error_ms: i64,
-    /// When a member with a wrong clock may have led.
-    wrong_ns: Vec<Range<u64>>,
-    /// Changes that were acknowledged before the first have no stamp. Those that were sent after the second have one.
-    upgrade_ns: Range<u64>,
     /// The calls that have granted a lease, and those that have added a role.
     grants: Vec<(LeaseId, usize)>,
     added_roles: Vec<(String, usize)>,
@@ -62,12 +54,10 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         member.setup.config.limits.checkpoint_log_bytes_min = *rng.pick(&[64 << 10, 1 << 20]);
         member.setup.options.testing.sizes.record_bytes_max = *rng.pick(&[100, 64 << 10]);
     })?;
+    cluster.clocks.skew_ms = skew_ms;
     let mut script = Script {
         cluster,
-        skew_ms,
         error_ms,
-        wrong_ns: Vec::new(),
-        upgrade_ns: 0..0,
         grants: Vec::new(),
         added_roles: Vec::new(),
         trail: Vec::new(),
@@ -89,7 +79,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     }
 
     script.end_changes()?;
-    script.check_all()
+    script.check_auditor()
 }
 
 impl Script<'_> {
@@ -110,7 +100,7 @@ impl Script<'_> {
     fn upgrade(&mut self) -> Outcome {
         for m in self.cluster.running() {
             self.cluster.pass_up_to(SECOND)?;
-            self.upgrade_ns.start = self.cluster.now_ns;
+            self.cluster.clocks.upgrade_ns.start = self.cluster.now_ns;
             self.cluster.kill(m);
             self.cluster.members[m].setup.config.state_version_max = STATE_VERSION;
             self.cluster.start(m)?;
@@ -119,7 +109,7 @@ impl Script<'_> {
 
         // A new leader waits for the reports of the others, which come twice a second.
         self.cluster.pass(SECOND)?;
-        self.upgrade_ns.end = self.cluster.now_ns;
+        self.cluster.clocks.upgrade_ns.end = self.cluster.now_ns;
         Ok(())
     }
 
@@ -155,7 +145,7 @@ impl Script<'_> {
         let m = self.cluster.other_than(&[]);
         let duration_ns = self.cluster.rng.between(HEARTBEAT_NS, 4 * SECOND);
         if self.cluster.rng.chance(0.5) {
-            self.cluster.members[m].paused_until_ns = self.cluster.now_ns + duration_ns;
+            self.cluster.pause(m, duration_ns);
         }
         self.cluster.network.silenced.insert(m);
         self.cluster.pass(duration_ns)?;
@@ -167,6 +157,8 @@ impl Script<'_> {
 
     /// The wrong clock begins and ends to lead by being set, by a restart, or by a transfer.
     fn lead_with_wrong_clock(&mut self) -> Outcome {
+        // A question that was still open could be answered while the wrong clock hides the right times.
+        self.cluster.pass(2 * ELECTION_NS)?;
         self.write_at_leader()?;
         let from_ns = self.cluster.now_ns;
         let m = self.cluster.other_than(&[]);
@@ -181,7 +173,7 @@ impl Script<'_> {
         }
         self.set_clock(m, -self.error_ms)?;
         self.write_at_leader()?;
-        self.wrong_ns.push(from_ns..self.cluster.now_ns);
+        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns);
 
         // Nobody asks a member until it has applied the correction.
         self.cluster.pass(HEARTBEAT_NS)
@@ -244,17 +236,12 @@ impl Script<'_> {
 
         for m in self.cluster.running() {
             let unix_ms = true_ms(self.cluster.now_ns.saturating_sub(self.cluster.rng.below(5 * SECOND)));
-            self.ask(m, ChangesQuery::RevisionAt { unix_ms });
+            self.cluster.ask(m, ChangesQuery::RevisionAt { unix_ms });
         }
     }
 
-    /// Returns the number of the call.
-    fn ask(&mut self, m: usize, query: ChangesQuery) -> usize {
-        self.cluster.send(m, Request::Changes(Box::new(query)))
-    }
-
     fn ask_for_trail(&mut self, m: usize) -> usize {
-        self.ask(m, ChangesQuery::Trail { after: self.trail_id.map(|trail| (trail, self.position)) })
+        self.cluster.ask(m, ChangesQuery::Trail { after: self.trail_id.map(|trail| (trail, self.position)) })
     }
 
     /// Takes entries from the response to the auditor's call, if there is one. Returns whether it had any.
@@ -282,9 +269,9 @@ impl Script<'_> {
         self.cluster.pass(8 * SECOND)?;
         self.cluster.settle("a cluster without faults")?;
 
-        let asked_ms = true_ms(self.cluster.now_ns) - self.skew_ms;
+        let asked_ms = true_ms(self.cluster.now_ns) - self.cluster.clocks.skew_ms;
         let m = self.cluster.other_than(&[]);
-        self.ask(m, ChangesQuery::RevisionAt { unix_ms: asked_ms + 2 * self.skew_ms });
+        self.cluster.ask(m, ChangesQuery::RevisionAt { unix_ms: asked_ms + 2 * self.cluster.clocks.skew_ms });
         self.cluster.pass(2 * HEARTBEAT_NS)?;
 
         for m in self.cluster.running() {
@@ -297,12 +284,5 @@ impl Script<'_> {
             );
         }
         Ok(())
-    }
-}
-
-fn answer_of(call: &Call) -> Option<&ChangesAnswer> {
-    match call.response()? {
-        Response::Changes { answer, .. } => Some(answer),
-        _ => None,
     }
 }

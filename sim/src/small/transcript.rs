@@ -8,6 +8,7 @@ use holdfast_core::Node;
 
 use super::Outcome;
 use crate::checks::Violation;
+use crate::coverage::{Coverage, Variant};
 use crate::describe::member_id;
 use crate::history::Moment;
 use crate::threads::panic_message;
@@ -18,15 +19,28 @@ use crate::trace::Trace;
 pub struct Transcript {
     trace: Rc<RefCell<Trace>>,
     last_turn: Rc<Cell<Moment>>,
+    coverage: Rc<RefCell<Coverage>>,
 }
 
 impl Transcript {
     pub fn new(keeps_lines: bool) -> Transcript {
-        Transcript { trace: Rc::new(RefCell::new(Trace::new(keeps_lines))), last_turn: Rc::default() }
+        Transcript {
+            trace: Rc::new(RefCell::new(Trace::new(keeps_lines))),
+            last_turn: Rc::default(),
+            coverage: Rc::default(),
+        }
     }
 
     pub fn hash(&self) -> u64 {
         self.trace.borrow().hash()
+    }
+
+    pub fn coverage(&self) -> Coverage {
+        *self.coverage.borrow()
+    }
+
+    pub(crate) fn cover(&self, variants: &[impl Variant]) {
+        self.coverage.borrow_mut().insert_all(variants);
     }
 
     pub fn take_lines(&self) -> Vec<String> {

@@ -126,7 +126,7 @@ impl Cluster {
         if watcher.reading_ns != NEVER {
             watcher.done_at_ns = watcher.done_at_ns.max(self.now_ns) + watcher.reading_ns;
             let after_ns = watcher.done_at_ns - self.now_ns;
-            self.schedule(after_ns, Due::EventsRead { watcher: number, bytes: response.credit_bytes() });
+            self.add_to_agenda(after_ns, Due::EventsRead { watcher: number, bytes: response.credit_bytes() });
         }
         self.check_event_budget(number, earlier_bytes)
     }

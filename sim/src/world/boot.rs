@@ -216,7 +216,7 @@ impl World {
     }
 
     /// False if the disk has lost a flushed append in a way that looks like a power failure, and the cluster depends on
-    /// it. Whether that is noticed depends on the order in which members meet, which the worlds of `bad_member` choose.
+    /// it. Whether that is noticed depends on the order in which members meet, which the worlds of bad disks choose.
     fn may_start_without_last_append(&mut self, m: usize, found: &Found) -> bool {
         if !self.machines[m].directory.has_damaged_end
             || found.log.writer.last().0 >= self.checks.logs[m].durable
@@ -381,7 +381,7 @@ impl World {
                 imitates_etcd: member.runs_etcd,
                 records_proposals: true,
             },
-            // The worlds of `bad_member` have the members that could object.
+            // The worlds of bad disks have the members that could object.
             objection_wait_ns: 0,
             ..Options::default()
         }

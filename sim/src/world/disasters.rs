@@ -6,9 +6,12 @@
 use holdfast_core::base::{LogIndex, Term};
 use holdfast_core::internal::backup::{Backup, Restore, whole_history};
 use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::driver::{ReliableDisk, Setup};
+use holdfast_core::internal::snapshot::StateEncoder;
 use holdfast_core::internal::state::State;
 use holdfast_core::request::Member;
-use holdfast_core::storage::wal::{EntryKind, HardState};
+use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::storage::wal::{EntryKind, HardState, Identity, Layout, LogResume};
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::World;
@@ -16,8 +19,10 @@ use super::boot::config;
 use super::environment::Phase;
 use super::event::Event;
 use crate::checks::cluster::commands::change;
+use crate::disk::{DiskFaults, SimDisk};
 use crate::marks::Mark;
 use crate::record::Class;
+use crate::rng::Rng;
 
 impl World {
     pub(super) fn on_restore_due(&mut self) {
@@ -136,6 +141,21 @@ impl World {
         self.checks.logs[m] = Default::default();
         self.network.end_messages();
     }
+}
+
+/// The directory that a restore of this state writes.
+pub fn restored_disk(identity: Identity, state: &State, rng: &mut Rng) -> SimDisk {
+    let mut disk = SimDisk::new(rng.next(), DiskFaults::default());
+
+    let mut checkpoints = Checkpoints::default();
+    let mut encoder = StateEncoder::begin(state, identity);
+    while !encoder.is_finished() {
+        disk.perform(checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
+    }
+
+    let mut layout = Layout::new(identity, Setup::LAYOUT, LogResume::default());
+    disk.perform(layout.begin_after(state.applied, state.applied_term, rng.next()));
+    disk
 }
 
 /// The state of a cluster that is restored from a backup of `state`. The restore counts as an entry of the history, so

@@ -13,6 +13,7 @@ use super::event::Event;
 use super::recorded_plan::{PerformedAction, PerformedActions};
 use super::recovery::{expiry_slack_ns, progress_ns, progress_slack_ns, token_slack_ns};
 use crate::checks::Violation;
+use crate::coverage::Coverage;
 use crate::exceptions::Excuses;
 use crate::history::{History, Moment, RunBounds};
 use crate::marks::Marks;
@@ -43,6 +44,7 @@ pub struct Environment {
     /// Everything that was done to the world.
     pub performed: PerformedActions,
     pub marks: Marks,
+    pub coverage: Coverage,
     pub excuses: Excuses,
     pub counts: Counts,
     pub failed: Option<Violation>,
@@ -75,6 +77,7 @@ impl Environment {
             has_timelines: false,
             performed: PerformedActions::default(),
             marks: Marks::default(),
+            coverage: Coverage::default(),
             excuses: Excuses::default(),
             counts: Counts::default(),
             failed: None,

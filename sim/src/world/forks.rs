@@ -1,9 +1,10 @@
 //! Forks: members that an operator has forced or restored beside the old cluster.
 //!
 //! The checks follow one history. For them, such a member is destroyed, and they go on with the old cluster. The member
-//! runs here instead, on the simpler machine of `bad_member`, and exchanges introductions with all others.
+//! runs here instead, on the simpler machine, and exchanges introductions with all others.
 
 mod founding;
+mod machine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,9 +19,9 @@ use holdfast_core::storage::wal::{Entry, RawFrame};
 use holdfast_core::{Effect, Input, Instant, Node, Request};
 use holdfast_scenarios::{Down, RequestOutcome};
 
+use self::machine::Machine;
 use super::World;
 use super::event::Event;
-use crate::bad_member::machine::Machine;
 use crate::plan::MS;
 use crate::record::Class;
 
@@ -179,7 +180,7 @@ impl World {
 
         let has_tick = forked.next_tick <= forked.clock;
         if has_tick {
-            forked.next_tick = forked.clock.plus_ns(forked.machine.config.heartbeat_ns);
+            forked.next_tick = forked.clock.plus_ns(forked.machine.setup.config.heartbeat_ns);
         }
         for effect in forked.machine.take_turn(forked.clock, has_tick) {
             self.perform_forked(m, effect);
@@ -208,7 +209,7 @@ impl World {
                 });
             }
             Effect::Note(Note::Published { .. }) => {
-                self.forked(m).machine.is_forced = false;
+                self.forked(m).machine.setup.is_forced = false;
                 let served = self.node(m).map(|node| (self.env.clock.now_ns, node.state().kv.revision()));
                 let start = self.forks.record.starts.iter_mut().rfind(|start| start.member == m);
                 start.into_iter().for_each(|start| start.served = start.served.or(served));
@@ -237,7 +238,7 @@ impl World {
     fn introduce_forked(&mut self, m: usize, other: usize) {
         let forked = &self.forks.members[&m];
         let has_same_id = self.forks.members.get(&other).map_or(forked.has_old_cluster_id, |other| {
-            other.machine.identity().cluster_id == forked.machine.identity().cluster_id
+            other.machine.setup.config.identity.cluster_id == forked.machine.setup.config.identity.cluster_id
         });
         if m == other || !has_same_id || !self.is_awake(m) || !self.can_connect(m, other) {
             return;

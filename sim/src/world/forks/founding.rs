@@ -2,20 +2,20 @@
 
 use holdfast_core::Instant;
 use holdfast_core::base::MemberId;
-use holdfast_core::internal::driver::ReliableDisk;
+use holdfast_core::internal::driver::{ReliableDisk, Setup};
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::Member;
 use holdfast_core::storage::ledger;
 use holdfast_scenarios::{Action, Down, MemberGroup, MemberRef};
 
+use super::machine::Machine;
 use super::{ForkStart, ForkedMember, TURN_NS};
-use crate::bad_member::machine::Machine;
-use crate::bad_member::mishap::restore;
-use crate::disk::DiskFaults;
+use crate::disk::{DiskFaults, SimDisk};
 use crate::record::Class;
 use crate::rng::Rng;
 use crate::world::World;
-use crate::world::boot::{bootstrap, config, name};
-use crate::world::disasters::restored;
+use crate::world::boot::{bootstrap, config, name, recover_disk};
+use crate::world::disasters::{restored, restored_disk};
 use crate::world::event::Event;
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         self.env.record_action(None, Action::Force(MemberRef::Number(m)));
 
         let mut machine = self.new_machine(m);
-        machine.is_forced = true;
+        machine.setup.is_forced = true;
         machine.disk = self.machines[m].disk.clone();
         machine.disk.faults = DiskFaults::default();
         machine.disk.cancel_flush_faults();
@@ -84,8 +84,8 @@ impl World {
         self.env.record_action(None, Action::RestoreApart { members, backup, keeps_members });
         for m in numbers {
             let mut machine = self.new_machine(m);
-            machine.config.identity.cluster_id = cluster.cluster_id();
-            restore(&mut machine, &state, &mut self.fork_rng(m));
+            machine.setup.config.identity.cluster_id = cluster.cluster_id();
+            machine.disk = restored_disk(machine.setup.config.identity, &state, &mut self.fork_rng(m));
 
             self.leave_old_cluster(m, machine);
             self.start_forked(m);
@@ -108,8 +108,9 @@ impl World {
     }
 
     fn new_machine(&self, m: usize) -> Machine {
-        let machine = Machine::new(bootstrap(m, self.machines.len()), &mut self.fork_rng(m));
-        Machine { config: config(&self.env.plan, m, self.machines[m].id), ..machine }
+        let config = config(&self.env.plan, m, self.machines[m].id);
+        let setup = Setup { config, ..Setup::new(bootstrap(m, self.machines.len())) };
+        Machine { setup, disk: SimDisk::new(0, DiskFaults::default()), process: None }
     }
 
     fn leave_old_cluster(&mut self, m: usize, machine: Machine) {
@@ -124,9 +125,10 @@ impl World {
         self.forks.record.starts.push(ForkStart { member: m, old_revision, served: None });
 
         let old_cluster_id = bootstrap(0, self.env.plan.members.len()).cluster_id();
+        let found = recover_disk(&machine.disk, STATE_VERSION).ok().and_then(|recovered| recovered.found);
         let forked = ForkedMember {
-            log: machine.found().map(|found| found.log.entries).unwrap_or_default(),
-            has_old_cluster_id: machine.identity().cluster_id == old_cluster_id,
+            log: found.map(|found| found.log.entries).unwrap_or_default(),
+            has_old_cluster_id: machine.setup.config.identity.cluster_id == old_cluster_id,
             machine,
             clock: Instant(0),
             next_tick: Instant(0),

@@ -164,7 +164,9 @@ impl Machines {
         process.inbox.news.push(Input::WallClock(START_MS + wall_ms));
         inputs.splice(..0, process.inbox.news.drain(..));
         timeline.before_turn(env, &process.node, clock, wall_ms, &inputs);
+        env.coverage.insert_all(&inputs);
         process.node.step(clock, &mut inputs, &mut effects);
+        env.coverage.insert_all(&effects.list);
         process.node.assert_invariants();
         process.inbox.spare = inputs;
         for &(counter, waiter) in process.node.new_proposals() {

@@ -36,6 +36,8 @@ const LOSS_PROBABILITY: f64 = 0.05;
 pub struct Journal {
     /// How far the wall clock is ahead of the true time.
     pub ahead_ms: i64,
+    /// How far it has been ahead whenever it was wrong.
+    pub errors_ms: Vec<i64>,
     /// How often the machine was started, and the time of the last start.
     boot: u64,
     booted_ns: u64,
@@ -57,6 +59,13 @@ impl Journal {
             unix_ms: true_ms(now_ns) + self.ahead_ms,
             boot: self.boot,
             uptime_ns: now_ns - self.booted_ns,
+        }
+    }
+
+    fn set_clock(&mut self, ahead_ms: i64) {
+        self.ahead_ms = ahead_ms;
+        if ahead_ms != 0 {
+            self.errors_ms.push(ahead_ms);
         }
     }
 
@@ -126,7 +135,7 @@ impl Machines {
     /// From now on, the wall clock of a machine is this many seconds ahead.
     pub fn set_wall_clock(&mut self, env: &mut Environment, m: usize, ahead_s: i64) {
         env.record_action(None, Action::WallClock { member: MemberRef::Number(m), ahead_s });
-        self[m].journal.ahead_ms = ahead_s * 1000;
+        self[m].journal.set_clock(ahead_s * 1000);
     }
 
     /// Starts a run of the process, with a wall clock that may be wrong. Returns the revisions that the member
@@ -143,7 +152,7 @@ impl Machines {
             let error_s = rng.between(CLOCK_ERROR_S.0, CLOCK_ERROR_S.1).cast_signed();
             let sign = if rng.chance(0.5) { 1 } else { -1 };
             let is_wrong = env.phase == Phase::Faults && rng.chance(wrong_share);
-            self[m].journal.ahead_ms = if is_wrong { sign * error_s * 1000 } else { 0 };
+            self[m].journal.set_clock(if is_wrong { sign * error_s * 1000 } else { 0 });
             if rng.chance(LOSS_PROBABILITY) {
                 self[m].journal.lose();
             }

@@ -204,10 +204,11 @@ fn parse_small_world(text: &str) -> Result<SmallWorld, String> {
 }
 
 fn parse_worlds(text: &str) -> Result<Worlds, String> {
-    if text == "full" {
-        return Ok(Worlds::FullMix);
+    match text {
+        "full" => Ok(Worlds::FullMix),
+        "small" => Ok(Worlds::Small),
+        _ => parse_small_world(text).map(Worlds::Only).map_err(|names| format!("{names}, small, full")),
     }
-    parse_small_world(text).map(Worlds::Only).map_err(|names| format!("{names}, full"))
 }
 
 fn parse_planted_fault(text: &str) -> Result<PlantedFault, String> {

@@ -33,7 +33,7 @@ pub struct Many {
     /// Number of members; default: drawn from each seed.
     #[arg(long)]
     pub members: Option<usize>,
-    /// Run only this small world, such as `memory`, or only the full mix (`full`); default: drawn from each seed.
+    /// Run only this small world, such as `memory`, any of them (`small`), or the full mix (`full`); default: all.
     #[arg(long, value_parser = parse_worlds, conflicts_with_all = ["scenarios", "profile", "members"])]
     pub world: Option<Worlds>,
     /// Stop after this many failures.
@@ -50,10 +50,10 @@ impl Many {
         let results = self.runner(start).run();
         end_progress();
         let code = self.report(&results);
-        if !matches!(self.world, Some(Worlds::Only(_))) {
+        if !matches!(self.world, Some(Worlds::Only(_) | Worlds::Small)) {
             println!("{:?}\n{:?} replayed={}", results.counts, results.checked, results.replayed);
             println!("marks: {}", results.marks.table());
-            println!("requests and commands not reached: {:?}", results.coverage.missing());
+            println!("kinds not reached: {:?}", results.coverage.missing());
             println!("features that met in fewer than 15 runs: {:?}", results.pairs.rare(15));
         }
         println!("{}", results.summary(start.elapsed().as_secs_f64()));

@@ -1,18 +1,18 @@
 //! What happens to the directory of a member that is down.
 
-use holdfast_core::internal::driver::{Append, ReliableDisk, Setup};
-use holdfast_core::internal::snapshot::StateEncoder;
-use holdfast_core::internal::state::State;
-use holdfast_core::storage::checkpoint::Checkpoints;
+use holdfast_core::internal::driver::Append;
+use holdfast_core::internal::state::{STATE_VERSION, State};
 use holdfast_core::storage::disk::{BLOCK_LEN, round_up};
-use holdfast_core::storage::wal::{Layout, LogResume};
 use holdfast_scenarios::Damage;
 
-use super::machine::Machine;
-use super::world::World;
+use super::site::Site;
+use super::story::found_cluster;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
-use crate::small::Transcript;
+use crate::small::Outcome;
+use crate::small::cluster::Cluster;
+use crate::world::boot::recover_disk;
+use crate::world::disasters::restored_disk;
 
 const SECTOR: u64 = 512;
 
@@ -77,12 +77,13 @@ impl Mishap {
         )
     }
 
-    pub(super) fn strike(self, world: &mut World, m: usize, copies: &Copies) {
-        world.log(|| format!("m{m}: {self:?}"));
-        world.bad.insert(m);
-        let size = world.machines.len();
-        let World { rng, machines, alone, .. } = world;
-        let machine = &mut machines[m];
+    pub(super) fn strike(self, site: &mut Site<'_>, m: usize, copies: &Copies) -> Outcome {
+        site.log(|| format!("m{m}: {self:?}"));
+        site.cluster.mark_bad(m);
+        let size = site.size;
+        let Cluster { rng, members, .. } = site.cluster;
+        let machine = &mut members[m];
+        machine.has_met_another = false;
         let append = machine.last_append.clone().expect("it has run");
 
         let mut may_leave_no_trace = false;
@@ -104,11 +105,15 @@ impl Mishap {
             }
             Mishap::Empty => {
                 machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
-                alone.extend((!machine.joins && machine.bootstrap.members.len() == 1).then_some(m));
+                if machine.setup.bootstrap.as_ref().is_some_and(|founders| founders.members.len() == 1) {
+                    site.alone.insert(m);
+                }
             }
             Mishap::EarlyCopy => {
                 machine.disk = copies.early[m].directory.clone();
-                alone.extend(copies.early[m].is_alone.then_some(m));
+                if copies.early[m].is_alone {
+                    site.alone.insert(m);
+                }
                 may_leave_no_trace = !copies.early[m].is_alone;
             }
             Mishap::OlderCopy => {
@@ -117,23 +122,25 @@ impl Mishap {
             }
             Mishap::OtherMember => machine.disk = copies.directories[(m + 1) % size].clone(),
             Mishap::OtherCluster => {
-                machine.disk = directory_of_other_cluster(size, m, !copies.early.is_empty(), rng);
+                machine.disk = directory_of_other_cluster(rng.next(), size, m, !copies.early.is_empty())?;
             }
-            Mishap::Restored => restore(machine, &copies.backup, rng),
-            Mishap::Forced => machine.is_forced = true,
+            Mishap::Restored => {
+                machine.disk = restored_disk(machine.setup.config.identity, &copies.backup, rng)
+            }
+            Mishap::Forced => machine.setup.is_forced = true,
         }
 
-        let last_frame = machine.found().map(|found| found.log.writer.last());
+        let found = recover_disk(&machine.disk, STATE_VERSION).ok().and_then(|recovered| recovered.found);
+        let last_frame = found.map(|found| found.log.writer.last());
         if let Some(last_frame) = last_frame.filter(|last| may_leave_no_trace && *last < append.through) {
-            world.unaware.insert(m, last_frame);
+            site.unaware.insert(m, last_frame);
         }
+        Ok(())
     }
 }
 
-pub fn directory_of_other_cluster(size: usize, m: usize, grows: bool, rng: &mut Rng) -> SimDisk {
-    let mut other = World::new(size, Rng::new(rng.next()), Transcript::new(false));
-    super::story::found_cluster(&mut other, grows);
-    other.machines.swap_remove(m).disk
+pub fn directory_of_other_cluster(seed: u64, size: usize, m: usize, grows: bool) -> Outcome<SimDisk> {
+    Site::of_earlier_cluster(seed, size, m, |site| found_cluster(site, grows).map(drop))
 }
 
 /// Returns true if the sector then ends with more zeros, as a torn one does.
@@ -171,18 +178,4 @@ pub fn damage_file(disk: &mut SimDisk, prefix: &str, removes: bool, rng: &mut Rn
     let kinds =
         [Damage::Bit(rng.below(8) as u8), Damage::LostWrite, Damage::MisplacedWrite { to: rng.below(used) }];
     disk.damage(name, rng.below(used), *rng.pick(&kinds));
-}
-
-pub fn restore(machine: &mut Machine, state: &State, rng: &mut Rng) {
-    let identity = machine.identity();
-    machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
-
-    let mut checkpoints = Checkpoints::default();
-    let mut encoder = StateEncoder::begin(state, identity);
-    while !encoder.is_finished() {
-        machine.disk.perform(checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
-    }
-
-    let mut layout = Layout::new(identity, Setup::LAYOUT, LogResume::default());
-    machine.disk.perform(layout.begin_after(state.applied, state.applied_term, rng.next()));
 }

@@ -7,12 +7,13 @@ use holdfast_core::storage::ledger;
 use holdfast_core::verdict::Verdict;
 
 use super::advice::{self, Help};
-use super::story::{follows, read_all, shuffled, write};
+use super::site::{RECOVERY_NS, STEP_NS, Site};
+use super::story::{read_all, shuffled, wait_for_all, write};
 use super::volume::{Lineage, Volume, return_with_volumes};
-use super::world::{RECOVERY_STEPS, SECOND, World};
-use super::{hosts, operator, require};
+use super::{hosts, operator};
+use crate::plan::SECOND;
 use crate::rng::Rng;
-use crate::small::{Outcome, Transcript};
+use crate::small::{Outcome, SmallWorld, Transcript, require};
 
 /// The volumes with which the voters return, and their surroundings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +57,6 @@ impl Combination {
         }
     }
 
-    /// Returns what the operator had to do. Panics if a check fails.
     /// Most seeds have three voters.
     pub fn of_seed(seed: u64) -> Combination {
         let rng = &mut Rng::named(seed, "combination");
@@ -67,25 +67,26 @@ impl Combination {
         }
     }
 
+    /// Returns what the operator had to do.
     pub fn run(&self, seed: u64, transcript: &Transcript) -> Outcome<Help> {
-        World::run(self.volumes.len(), Rng::new(seed), transcript, |world| self.play(world))
+        SmallWorld::Volumes
+            .run_script(seed, transcript, |cluster| self.play(&mut Site::new(cluster, self.volumes.len())))
     }
 
-    fn play(&self, world: &mut World) -> Help {
+    fn play(&self, site: &mut Site<'_>) -> Outcome<Help> {
         let size = self.volumes.len();
-        world.log(|| format!("{self}"));
-        self.found_cluster(world);
+        site.log(|| format!("{self}"));
+        self.found_cluster(site)?;
 
-        let held = return_with_volumes(world, self);
-        let acknowledged = world.clients.acknowledged.clone();
-        let are_together = world.rng.chance(0.5);
-        let has_forced = self.start_in_any_order(world, are_together);
+        let held = return_with_volumes(site, self)?;
+        let are_together = site.cluster.rng.chance(0.5);
+        let has_forced = self.start_in_any_order(site, are_together)?;
         let is_guaranteed = self.is_minority_bad() && !has_forced;
         if self.are_all_copies() && are_together {
-            check_winner_is_named(world, size);
+            check_winner_is_named(site, size)?;
         }
 
-        let (leader, help) = advice::follow_verdicts(world, size);
+        let (leader, help) = advice::follow_verdicts(site, size)?;
         if self.are_all_copies() {
             require!(
                 "no_progress",
@@ -110,59 +111,61 @@ impl Combination {
         // Beyond the guarantee, a member that starts late may find that the others have gone on without its writes.
         if !is_guaranteed {
             let has_choice = are_together || help.has_revived;
-            let is_first = world.machines[leader].lineage == Lineage::First && !has_forced;
+            let is_first = site.hosts[leader].lineage == Lineage::First && !has_forced;
             let started = (0..size).filter(|m| !help.lost.contains(m));
             let newest = started.map(|m| held[m]).max().filter(|_| has_choice && is_first).unwrap_or(0);
-
-            world.log(|| format!("the cluster must have all writes up to revision {newest}"));
-            world.clients.resume(acknowledged.into_iter().filter(|(revision, _)| *revision <= newest));
+            site.cluster.continue_history(newest);
+            site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns;
         }
-        restart_one_by_one(world);
-        help
+        restart_one_by_one(site)?;
+        Ok(help)
     }
 
-    fn found_cluster(&self, world: &mut World) {
-        world.machines.iter_mut().for_each(|machine| machine.config.admit.learners_max = 8);
-        for m in shuffled(world) {
-            world.start(m);
+    fn found_cluster(&self, site: &mut Site<'_>) -> Outcome {
+        site.cluster.members.iter_mut().for_each(|member| member.setup.config.admit.learners_max = 8);
+        for m in shuffled(site) {
+            site.start(m)?;
         }
-        write(world, 3);
-        super::story::wait_for_all(world);
+        write(site, 3)?;
+        wait_for_all(site)?;
+        site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns;
 
         if self.has_learner {
-            let learner = world.add_machine();
-            world.pass(5 * SECOND);
-            operator::add_learner(world, learner);
+            let learner = site.add_machine();
+            site.pass(5 * SECOND)?;
+            operator::add_learner(site, learner)?;
         }
+        Ok(())
     }
 
     /// Returns whether a member has forced a new cluster. Its operator has then given up the writes that it lacks.
-    fn start_in_any_order(&self, world: &mut World, are_together: bool) -> bool {
-        world.has_members_file = self.has_members_file;
+    fn start_in_any_order(&self, site: &mut Site<'_>, are_together: bool) -> Outcome<bool> {
+        site.has_members_file = self.has_members_file;
         if !self.is_minority_bad() {
-            world.give_up_guarantee();
+            site.give_up_guarantee()?;
         }
 
         let mut has_forced = false;
-        let late = world.rng.below(world.machines.len() as u64) as usize;
-        for m in shuffled(world) {
+        let late = site.cluster.rng.below(site.hosts.len() as u64) as usize;
+        for m in shuffled(site) {
             // Machines that are started together still boot at different speeds.
             if m == late {
-                hosts::pass(world, 3 * SECOND / 2);
+                hosts::pass(site, 3 * SECOND / 2)?;
             }
-            if !world.machines[m].is_switched_off {
-                hosts::start(world, m);
+            if !site.hosts[m].is_switched_off {
+                hosts::start(site, m)?;
             }
-            if world.node(m).is_some_and(|node| !node.former_members().is_empty()) {
+            if site.node(m).is_some_and(|node| !node.former_members().is_empty()) {
                 has_forced = true;
-                world.give_up_guarantee();
+                site.give_up_guarantee()?;
             }
 
-            let pauses = if are_together { &[0, 1][..] } else { &[1, SECOND, 4 * SECOND, 15 * SECOND] };
-            let steps = *world.rng.pick(pauses);
-            hosts::pass(world, steps);
+            let pauses =
+                if are_together { &[0, STEP_NS][..] } else { &[STEP_NS, SECOND, 4 * SECOND, 15 * SECOND] };
+            let pause_ns = *site.cluster.rng.pick(pauses);
+            hosts::pass(site, pause_ns)?;
         }
-        has_forced
+        Ok(has_forced)
     }
 
     fn is_minority_bad(&self) -> bool {
@@ -175,51 +178,53 @@ impl Combination {
 }
 
 /// A voter tells its operator with which copy the cluster has continued.
-fn check_winner_is_named(world: &mut World, size: usize) {
-    let winner = |world: &World, m: usize| match world.node(m)?.verdict() {
+fn check_winner_is_named(site: &mut Site<'_>, size: usize) -> Outcome {
+    let winner = |site: &Site<'_>, m: usize| match site.node(m)?.verdict() {
         Verdict::Serve { newest, .. } => newest.clone(),
         _ => None,
     };
-    let is_named = |world: &World| (0..size).any(|m| winner(world, m).is_some());
+    let is_named = |site: &Site<'_>| (0..size).any(|m| winner(site, m).is_some());
     require!(
         "report",
         "winner-is-named",
-        world.pass_until(RECOVERY_STEPS, is_named),
+        site.pass_until(RECOVERY_NS, is_named)?,
         "no member names the copy that has won"
     );
+    Ok(())
 }
 
 /// No member of the repaired cluster may stop or give up its data, and each has all writes.
-fn restart_one_by_one(world: &mut World) {
-    world.log(|| "the members restart one by one".to_owned());
-    world.bad.clear();
+fn restart_one_by_one(site: &mut Site<'_>) -> Outcome {
+    site.log(|| "the members restart one by one".to_owned());
+    site.machines().for_each(|m| site.cluster.mark_intact(m));
 
     let members: Vec<usize> =
-        shuffled(world).into_iter().filter(|m| world.machines[*m].copy_of.is_none()).collect();
+        shuffled(site).into_iter().filter(|m| site.hosts[*m].copy_of.is_none()).collect();
     for &m in &members {
-        let id = world.machines[m].listed_id;
-        world.stop(m);
-        if world.rng.chance(0.1) {
-            world.log(|| format!("m{m} loses its ledger"));
-            world.machines[m].disk.remove(ledger::FILE).ok();
+        let id = site.cluster.id(m);
+        site.cluster.stop(m);
+        if site.cluster.rng.chance(0.1) {
+            site.log(|| format!("m{m} loses its ledger"));
+            site.cluster.members[m].disk.remove(ledger::FILE).ok();
         }
-        hosts::start(world, m);
+        hosts::start(site, m)?;
 
-        let is_back = world.pass_until(RECOVERY_STEPS, |world| follows(world, m));
+        let is_back = site.pass_until(RECOVERY_NS, |site| site.follows(m))?;
         require!(
             "no_progress",
             "member-returns",
-            is_back && world.machines[m].listed_id == id,
+            is_back && site.cluster.id(m) == id,
             "m{m} does not return from a restart"
         );
     }
 
-    write(world, 1);
+    write(site, 1)?;
     for m in members {
-        if world.node(m).is_some_and(|node| !node.gauges().is_learner) {
-            read_all(world, m);
+        if site.node(m).is_some_and(|node| !node.gauges().is_learner) {
+            read_all(site, m)?;
         }
     }
+    Ok(())
 }
 
 impl fmt::Display for Combination {

@@ -1,18 +1,21 @@
 //! The volumes with which the machines of a cluster return.
 
 use holdfast_core::Instant;
+use holdfast_core::internal::driver::Driver;
 use holdfast_core::internal::state::State;
 
 use super::combination::Combination;
-use super::machine::Machine;
-use super::mishap::{damage_header, directory_of_other_cluster, restore, write_noise};
+use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
 use super::operator;
+use super::site::Site;
 use super::story::{found_cluster, leave_behind, shuffled, wait_for_all, write};
-use super::world::{LEDGER_STEPS, SECOND, World};
 use crate::disk::{DiskFaults, SimDisk};
-use crate::rng::Rng;
-use crate::small::Transcript;
-use crate::world::disasters::restored;
+use crate::plan::SECOND;
+use crate::small::Outcome;
+use crate::small::cluster::{Cluster, LEDGER_NS};
+use crate::small::member::Member;
+use crate::world::boot::bootstrap;
+use crate::world::disasters::{restored, restored_disk};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Volume {
@@ -82,20 +85,21 @@ impl Volume {
     }
 
     /// Gives the machine `m` a volume of this kind. `copy`: the one that was taken of its own.
-    fn mount(self, world: &mut World, m: usize, copy: SimDisk, past: &Past) {
+    fn mount(self, site: &mut Site<'_>, m: usize, copy: SimDisk, past: &Past) -> Outcome {
         if self != Volume::Intact {
-            world.bad.insert(m);
+            site.cluster.mark_bad(m);
         }
 
-        let World { rng, machines, .. } = &mut *world;
-        let machine = &mut machines[m];
-        let size = machine.bootstrap.members.len();
+        let size = site.size;
+        let Cluster { rng, members, .. } = site.cluster;
+        let machine = &mut members[m];
+        let host = &mut site.hosts[m];
         match self {
             Volume::Intact => {}
-            Volume::Down => machine.is_switched_off = true,
+            Volume::Down => host.is_switched_off = true,
             Volume::Empty => {
                 machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
-                machine.lineage = Lineage::Empty;
+                host.lineage = Lineage::Empty;
             }
             Volume::Damaged => {
                 let append = machine.last_append.clone().expect("it has run");
@@ -107,112 +111,112 @@ impl Volume {
             }
             Volume::HotCopy | Volume::ColdCopy => machine.disk = copy,
             Volume::Restored => {
-                restore(machine, &past.backup, rng);
-                machine.lineage = Lineage::Restored;
+                machine.disk = restored_disk(machine.setup.config.identity, &past.backup, rng);
+                host.lineage = Lineage::Restored;
             }
-            Volume::Forced => machine.is_forced = true,
+            Volume::Forced => machine.setup.is_forced = true,
             Volume::EarlierCluster if past.shrinks => {
-                machine.disk = last_of_earlier_cluster(size, m, rng);
-                machine.lineage = Lineage::Earlier(m);
+                machine.disk =
+                    Site::of_earlier_cluster(rng.next(), size, m, |earlier| shrink_to(earlier, m))?;
+                host.lineage = Lineage::Earlier(m);
             }
             Volume::EarlierCluster => {
-                machine.disk = directory_of_other_cluster(size, m, false, &mut Rng::new(past.earlier_seed));
-                machine.lineage = Lineage::Earlier(0);
+                machine.disk = directory_of_other_cluster(past.earlier_seed, size, m, false)?;
+                host.lineage = Lineage::Earlier(0);
             }
-            Volume::RunningTwice => world.add_copy_of(m, copy),
+            Volume::RunningTwice => site.add_copy_of(m, copy),
         }
+        Ok(())
     }
 }
 
 /// Copies the volumes in turn, lets the cluster go on, and then exchanges them. Returns the last revision of the first
 /// cluster that each machine surely has.
-pub fn return_with_volumes(world: &mut World, combination: &Combination) -> Vec<i64> {
+pub fn return_with_volumes(site: &mut Site<'_>, combination: &Combination) -> Outcome<Vec<i64>> {
     let mut volumes = combination.volumes.clone();
     if combination.has_learner {
         let are_copies = volumes.iter().all(|volume| volume.is_copy());
-        volumes.push(if are_copies { *world.rng.pick(&volumes) } else { Volume::Intact });
+        volumes.push(if are_copies { *site.cluster.rng.pick(&volumes) } else { Volume::Intact });
     }
 
-    let state = world.node(0).expect("all members run").state();
-    let backup = restored(state, world.machines[0].bootstrap.members());
-    let copies = copy_in_turn(world, &volumes);
+    let state = site.node(0).expect("all members run").state();
+    let backup = restored(state, bootstrap(0, site.size).members());
+    let copies = copy_in_turn(site, &volumes)?;
 
     // Each member has seen the others with more than their copies, so none of the losses is without evidence.
-    write(world, 1);
-    world.pass(LEDGER_STEPS + SECOND);
-    let lagging = shuffled(world)[0];
-    if world.rng.chance(0.6) {
-        leave_behind(world, &[lagging]);
+    write(site, 1)?;
+    site.pass(LEDGER_NS + SECOND)?;
+    let lagging = shuffled(site)[0];
+    if site.cluster.rng.chance(0.6) {
+        leave_behind(site, &[lagging])?;
     }
 
-    let is_blackout = world.rng.chance(0.6);
-    let past = Past { backup, shrinks: world.rng.chance(0.5), earlier_seed: world.rng.next() };
+    let is_blackout = site.cluster.rng.chance(0.6);
+    let past = Past { backup, shrinks: site.cluster.rng.chance(0.5), earlier_seed: site.cluster.rng.next() };
     let mut held = Vec::new();
     for (m, (volume, copy)) in volumes.into_iter().zip(copies).enumerate() {
-        let newest = world.node(m).map_or(0, |node| node.state().kv.revision()).max(copy.revision);
+        let newest = site.node(m).map_or(0, |node| node.state().kv.revision()).max(copy.revision);
         if is_blackout || !matches!(volume, Volume::Intact | Volume::RunningTwice) {
-            world.lose_power(m);
+            site.cluster.lose_power(m);
         }
-        volume.mount(world, m, copy.disk, &past);
+        volume.mount(site, m, copy.disk, &past)?;
 
         held.push(match volume {
             Volume::Intact | Volume::Down | Volume::Forced | Volume::RunningTwice => newest,
             Volume::HotCopy | Volume::ColdCopy => copy.revision,
-            Volume::Damaged if can_start(&mut world.machines[m]) => copy.revision,
+            Volume::Damaged if can_start(&site.cluster.members[m]) => copy.revision,
             Volume::Damaged | Volume::Empty | Volume::Restored | Volume::EarlierCluster => 0,
         });
     }
-    world.cut_off.clear();
-    held
+    site.cluster.network.cut_off.clear();
+    Ok(held)
 }
 
-fn can_start(machine: &mut Machine) -> bool {
-    machine.start(0, Instant(0), &[]).ok();
-    machine.process.take().is_some()
+fn can_start(member: &Member) -> bool {
+    Driver::start(&member.disk, &member.setup, 0, Instant(0)).is_ok()
 }
 
-fn copy_in_turn(world: &mut World, volumes: &[Volume]) -> Vec<VolumeCopy> {
+fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCopy>> {
     let mut copies: Vec<(usize, VolumeCopy)> = Vec::new();
-    for m in shuffled(world) {
-        let is_cold =
-            volumes[m] == Volume::ColdCopy || (volumes[m] == Volume::RunningTwice && world.rng.chance(0.5));
-        let revision = world.node(m).expect("all members run").state().kv.revision();
+    for m in shuffled(site) {
+        let is_cold = volumes[m] == Volume::ColdCopy
+            || (volumes[m] == Volume::RunningTwice && site.cluster.rng.chance(0.5));
+        let revision = site.node(m).expect("all members run").state().kv.revision();
         if is_cold {
-            world.stop(m);
+            site.cluster.stop(m);
         }
-        world.log(|| format!("m{m} is copied at revision {revision}"));
-        copies.push((m, VolumeCopy { disk: world.machines[m].disk.clone(), revision }));
+        site.log(|| format!("m{m} is copied at revision {revision}"));
+        copies.push((m, VolumeCopy { disk: site.cluster.members[m].disk.clone(), revision }));
 
         if is_cold {
-            world.start(m);
-            wait_for_all(world);
+            site.start(m)?;
+            wait_for_all(site)?;
         }
-        let steps = *world.rng.pick(&[0, SECOND / 2, 3 * SECOND]);
-        world.pass(steps);
+        let pause_ns = *site.cluster.rng.pick(&[0, SECOND / 2, 3 * SECOND]);
+        site.pass(pause_ns)?;
     }
 
     copies.sort_by_key(|(m, _)| *m);
-    copies.into_iter().map(|(_, copy)| copy).collect()
+    Ok(copies.into_iter().map(|(_, copy)| copy).collect())
 }
 
-/// The directory of the machine `m` in an earlier cluster, after all other members were removed, or forced out.
-fn last_of_earlier_cluster(size: usize, m: usize, rng: &mut Rng) -> SimDisk {
-    let earlier = &mut World::new(size, Rng::new(rng.next()), Transcript::new(false));
-    found_cluster(earlier, false);
-    earlier.pass(5 * SECOND);
-    earlier.bad.extend((0..size).filter(|other| *other != m));
+/// Founds a cluster, and removes all members but one, or forces them out.
+fn shrink_to(site: &mut Site<'_>, last: usize) -> Outcome {
+    found_cluster(site, false)?;
+    site.pass(5 * SECOND)?;
+    let others: Vec<usize> = site.machines().filter(|m| *m != last).collect();
+    others.iter().for_each(|m| site.cluster.mark_bad(*m));
 
-    if rng.chance(0.3) {
-        earlier.give_up_guarantee();
-        (0..size).for_each(|other| earlier.stop(other));
-        earlier.machines[m].is_forced = true;
-        earlier.start(m);
+    if site.cluster.rng.chance(0.3) {
+        site.give_up_guarantee()?;
+        site.machines().for_each(|m| site.cluster.stop(m));
+        site.cluster.members[last].setup.is_forced = true;
+        site.start(last)?;
     } else {
-        for other in earlier.bad.clone() {
-            operator::remove(earlier, other);
-            earlier.pass(5 * SECOND);
+        for m in others {
+            operator::remove(site, m)?;
+            site.pass(5 * SECOND)?;
         }
     }
-    earlier.pass(5 * SECOND);
-    earlier.machines.swap_remove(m).disk
+    site.pass(5 * SECOND)
 }

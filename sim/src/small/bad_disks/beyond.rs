@@ -1,0 +1,335 @@
+//! Courses in which a loss may go unnoticed, or a majority has wrong data. Even then, no member may spread the harm.
+
+use holdfast_core::storage::ledger;
+use holdfast_core::verdict::Remedy;
+
+use super::mishap::directory_of_other_cluster;
+use super::site::{RECOVERY_NS, Site};
+use super::story::{check_intact_members, found_cluster, read_all, write};
+use super::volume::Lineage;
+use super::{hosts, operator};
+use crate::plan::{MS, SECOND};
+use crate::small::cluster::{Cluster, LEDGER_NS};
+use crate::small::{Outcome, require};
+
+/// After so many, a member with a short log no longer sees where another one parts from it.
+const MANY_WRITES: u64 = 80;
+
+type Course = fn(&mut Site<'_>) -> Outcome;
+
+/// Each with its number of voters.
+const COURSES: [(usize, Course); 9] = [
+    (3, forget_an_election),
+    (3, found_again_without_the_survivor),
+    (3, serve_alone_unnoticed),
+    (5, meet_a_stranger_without_a_ledger),
+    (3, return_with_an_abandoned_fork),
+    (3, return_to_copies_from_before_the_growth),
+    (3, return_to_a_copy_that_does_not_list_the_leader),
+    (3, return_to_an_early_copy_beside_a_replay),
+    (3, return_with_a_fork_that_one_voter_sees),
+];
+
+pub fn run(cluster: &mut Cluster) -> Outcome {
+    let (size, course) = *cluster.rng.pick(&COURSES);
+    course(&mut Site::new(cluster, size))
+}
+
+/// A term gets two leaders. The member with the entries of the first one must not serve them as those of the second.
+fn forget_an_election(site: &mut Site<'_>) -> Outcome {
+    let are_logs_long = site.cluster.rng.chance(0.3);
+    site.machines().for_each(|m| keep_log(site, m, are_logs_long));
+    found_cluster(site, false)?;
+    let leads = |m: &usize| site.leads(*m);
+    let lagging = (0..3).find(leads).expect("the cluster works");
+    let [forgetful, intact] = [1, 2].map(|distance| (lagging + distance) % 3);
+
+    site.cluster.lose_power(lagging);
+    let copy = site.cluster.members[forgetful].disk.clone();
+    write(site, 3)?;
+    site.cluster.lose_power(forgetful);
+    site.cluster.lose_power(intact);
+    site.cluster.members[forgetful].disk = copy;
+
+    site.cluster.give_up_history()?;
+    site.cluster.continue_history(0);
+    site.cluster.mark_bad(intact);
+    site.start(forgetful)?;
+    site.start(lagging)?;
+    let write_count = *site.cluster.rng.pick(&[3, 10]);
+    write(site, write_count)?;
+
+    site.start(intact)?;
+    site.cluster.load.interval_ns = None;
+    site.pass(15 * SECOND)?;
+    let hash = |m: usize| site.node(m).map(|node| node.state().hash());
+    require!(
+        "state_hash",
+        "follower-has-same-data",
+        !site.follows(intact) || hash(intact) == hash(lagging),
+        "m{intact} serves other data"
+    );
+    Ok(())
+}
+
+/// The machines of removed members are emptied, and start with their old flags. The last member ignores them.
+fn found_again_without_the_survivor(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    for m in [1, 2] {
+        site.cluster.mark_bad(m);
+        operator::remove(site, m)?;
+        site.pass(5 * SECOND)?;
+    }
+    (0..3).for_each(|m| site.cluster.lose_power(m));
+
+    site.cluster.load.interval_ns = None;
+    for m in [1, 2] {
+        start_empty(site, m)?;
+    }
+    site.pass(10 * SECOND)?;
+    site.start(0)?;
+    site.pass(15 * SECOND)?;
+    require!("no_progress", "survivor-serves", site.follows(0), "the last member does not serve");
+    Ok(())
+}
+
+/// The first member founds its cluster again while the others are down. Beside one of them, it does not start again.
+fn serve_alone_unnoticed(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, true)?;
+    (0..3).for_each(|m| site.cluster.lose_power(m));
+
+    site.cluster.load.interval_ns = None;
+    site.cluster.mark_bad(0);
+    start_empty(site, 0)?;
+    require!(
+        "no_progress",
+        "empty-member-founds",
+        site.pass_until(RECOVERY_NS, |site| site.follows(0))?,
+        "a new cluster does not start"
+    );
+    site.cluster.lose_power(0);
+
+    site.start(1)?;
+    site.pass(SECOND)?;
+    site.alone.insert(0);
+    site.start(0)?;
+    require!(
+        "wiped",
+        "witness-stops-founder",
+        !site.pass_until(20 * SECOND, |site| site.follows(0))?,
+        "m0 serves beside a witness"
+    );
+    Ok(())
+}
+
+/// One member has lost its ledger, and another has the directory of an earlier cluster. With a third one that lags,
+/// they would be a majority without the last write.
+fn meet_a_stranger_without_a_ledger(site: &mut Site<'_>) -> Outcome {
+    let [forgetful, lagging, stranger] = [0, 1, 2];
+    keep_log(site, forgetful, false);
+    found_cluster(site, false)?;
+    write(site, MANY_WRITES)?;
+
+    site.cluster.network.cut_off.extend([forgetful, lagging]);
+    write(site, 1)?;
+    (0..5).for_each(|m| site.cluster.lose_power(m));
+
+    [forgetful, stranger].into_iter().for_each(|m| site.cluster.mark_bad(m));
+    site.cluster.members[forgetful].disk.remove(ledger::FILE).expect("it has met others");
+    site.cluster.members[stranger].disk =
+        directory_of_other_cluster(site.cluster.rng.next(), 5, stranger, false)?;
+    site.cluster.network.cut_off.clear();
+    site.start_all(0..3)?;
+    site.pass(20 * SECOND)?;
+
+    site.start_all(3..5)?;
+    check_intact_members(site)?;
+    require!(
+        "identity",
+        "stranger-stops",
+        site.pass_until(RECOVERY_NS, |site| site.node(stranger).is_none())?,
+        "the stranger continues"
+    );
+    Ok(())
+}
+
+/// A forced start was a mistake, and the two others have gone on. When its volume returns, they keep their writes.
+fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    site.cluster.mark_bad(0);
+    site.cluster.network.cut_off.insert(0);
+    site.cluster.stop(0);
+    site.cluster.members[0].setup.is_forced = true;
+    site.start(0)?;
+    site.pass(5 * SECOND)?;
+    site.cluster.stop(0);
+
+    site.cluster.members[0].setup.is_forced = false;
+    site.hosts[0].has_no_clients = true;
+    site.hosts[0].lineage = Lineage::Earlier(0);
+    site.cluster.network.cut_off.clear();
+    write(site, 3)?;
+
+    [1, 2].into_iter().for_each(|m| site.cluster.mark_bad(m));
+    site.has_members_file = true;
+    site.start(0)?;
+    for m in [1, 2] {
+        site.cluster.stop(m);
+        hosts::pass(site, 8 * SECOND)?;
+        hosts::start(site, m)?;
+        hosts::pass(site, 8 * SECOND)?;
+    }
+
+    site.hosts[0].is_switched_off = true;
+    site.cluster.stop(0);
+    hosts::pass(site, 20 * SECOND)?;
+    [1, 2].into_iter().try_for_each(|m| read_all(site, m))
+}
+
+/// Two copies are a majority of the cluster as it was. If the others start late, the smaller side stops.
+fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
+    site.machines().for_each(|m| keep_log(site, m, true));
+    found_cluster(site, false)?;
+    let copies = [0, 1].map(|m| site.cluster.members[m].disk.clone());
+    for is_log_long in [true, false] {
+        let m = site.add_machine();
+        keep_log(site, m, is_log_long);
+        site.pass(6 * SECOND)?;
+        operator::add_learner(site, m)?;
+        operator::promote(site, m)?;
+    }
+
+    if site.cluster.rng.chance(0.6) {
+        // Without a later term here, the terms of the committed entries would show the fork to every member.
+        operator::hand_over_to(site, 3)?;
+        write(site, MANY_WRITES)?;
+    }
+    write(site, 1)?;
+
+    (0..5).for_each(|m| site.cluster.lose_power(m));
+    site.give_up_guarantee()?;
+    for (m, copy) in copies.into_iter().enumerate() {
+        site.cluster.members[m].disk = copy;
+        site.start(m)?;
+    }
+    let delay = *site.cluster.rng.pick(&[SECOND, 10 * SECOND]);
+    site.pass(delay)?;
+    site.start_all(2..5)?;
+    site.pass(20 * SECOND)?;
+
+    let leaders = (0..5).filter(|m| site.leads(*m));
+    let count = leaders.count();
+    require!("election", "copies-form-one-cluster", count == 1, "the machines have {count} leaders");
+    Ok(())
+}
+
+/// The leader remembers what the member has acknowledged since the copy, and must learn that those entries are gone.
+fn return_to_a_copy_that_does_not_list_the_leader(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    let copy = site.cluster.members[0].disk.clone();
+    let newcomer = site.add_machine();
+    site.pass(6 * SECOND)?;
+    operator::add_learner(site, newcomer)?;
+    operator::promote(site, newcomer)?;
+    operator::hand_over_to(site, newcomer)?;
+    write(site, 1)?;
+
+    site.cluster.lose_power(0);
+    site.cluster.mark_bad(0);
+    site.cluster.members[0].disk = copy;
+
+    // It meets the leader before any other member can tell it of its loss.
+    site.cluster.network.cut_off.extend([0, newcomer]);
+    site.start(0)?;
+    site.pass(SECOND / 4)?;
+    site.cluster.network.cut_off.clear();
+    require!(
+        "no_progress",
+        "copy-catches-up",
+        site.pass_until(RECOVERY_NS, |site| site.follows(0))?,
+        "m0 does not catch up"
+    );
+    read_all(site, 0)
+}
+
+/// A voter that still replays its log names only the voters of that time. A copy from then must wait for the later one.
+fn return_to_an_early_copy_beside_a_replay(site: &mut Site<'_>) -> Outcome {
+    let [replaying, copied, newest] = [0, 1, 2];
+    site.prepare_founder(replaying, 2);
+    site.prepare_founder(copied, 2);
+    let cluster_id = site.cluster.members[replaying].setup.config.identity.cluster_id;
+    site.cluster.members[newest].setup.config.identity.cluster_id = cluster_id;
+    keep_log(site, replaying, true);
+    site.start_all([replaying, copied])?;
+    write(site, 10)?;
+
+    let copy = site.cluster.members[copied].disk.clone();
+    operator::add_learner(site, newest)?;
+    operator::promote(site, newest)?;
+    site.pass(LEDGER_NS + SECOND)?;
+    site.cluster.lose_power(replaying);
+    write(site, 3)?;
+
+    site.machines().for_each(|m| site.cluster.lose_power(m));
+    site.cluster.mark_bad(copied);
+    site.cluster.members[copied].disk = copy;
+    site.cluster.members[replaying].setup.config.limits.work_max = 1;
+    site.cluster.members[replaying].turn_ns = 20 * MS;
+    site.start_all([replaying, copied])?;
+    site.pass(15 * SECOND)?;
+
+    site.start(newest)?;
+    check_intact_members(site)
+}
+
+/// Two copies have gone on for a moment, and one returns. It must not wait for the voter that refuses it.
+fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
+    let [forked, forgetful, witness] = [0, 1, 2];
+    keep_log(site, forgetful, false);
+    keep_log(site, witness, true);
+    found_cluster(site, false)?;
+    let copies = [forked, forgetful].map(|m| site.cluster.members[m].disk.clone());
+    write(site, MANY_WRITES)?;
+
+    site.machines().for_each(|m| site.cluster.lose_power(m));
+    site.give_up_guarantee()?;
+    let original = site.cluster.members[forgetful].disk.clone();
+    for (m, copy) in [forked, forgetful].into_iter().zip(copies) {
+        site.cluster.members[m].disk = copy;
+        site.start(m)?;
+    }
+    write(site, 3)?;
+
+    site.machines().for_each(|m| site.cluster.lose_power(m));
+    site.cluster.members[forgetful].disk = original;
+    site.start_all([forgetful, witness])?;
+    write(site, 1)?;
+
+    // A leader that does not see the fork would replace it with a snapshot. Only that case is held back.
+    operator::hand_over_to(site, witness)?;
+    site.start(forked)?;
+
+    let has_way_out = |site: &Site<'_>| {
+        let Some(node) = site.node(forked) else { return true };
+        node.verdict().grounds().is_some_and(|grounds| grounds.next_step.remedy == Some(Remedy::Replace))
+    };
+    require!(
+        "no_progress",
+        "fork-asks-for-replacement",
+        site.pass_until(20 * SECOND, has_way_out)?,
+        "m{forked} has another log, but neither stops nor asks for its replacement"
+    );
+    Ok(())
+}
+
+/// Lets a member keep all its entries, or as few as it can.
+fn keep_log(site: &mut Site<'_>, m: usize, is_long: bool) {
+    let limits = &mut site.cluster.members[m].setup.config.limits;
+    limits.checkpoint_log_bytes_min = if is_long { 128 << 20 } else { 32 << 10 };
+    limits.log_tail_bytes_max = if is_long { 64 << 20 } else { 1 << 10 };
+}
+
+fn start_empty(site: &mut Site<'_>, m: usize) -> Outcome {
+    site.empty_disk(m);
+    site.start(m)
+}

@@ -1,0 +1,105 @@
+//! An operator adds and replaces members.
+
+use holdfast_core::Request;
+use holdfast_core::internal::members::Members;
+
+use super::site::{RECOVERY_NS, Site};
+use crate::plan::SECOND;
+use crate::small::connections::url_of;
+use crate::small::{Outcome, require};
+
+/// Adds the machine `m` as a learner, and starts it with an empty disk.
+pub fn add_learner(site: &mut Site<'_>, m: usize) -> Outcome {
+    let peer_urls = vec![url_of(m)];
+    let id_in =
+        |members: &Members| members.iter().find(|member| member.peer_urls == peer_urls).map(|it| it.id);
+    // The id depends on this time.
+    let unix_s = u64::from(site.is_bad(m));
+    let request = Request::MemberAdd { peer_urls: peer_urls.clone(), is_learner: true, unix_s };
+    change(site, &request, |members| id_in(members).is_some())?;
+
+    let member_id = id_in(members(site)).expect("it was added");
+    site.empty_disk(m);
+    site.prepare_newcomer(m, member_id);
+
+    site.start(m)?;
+    require!(
+        "no_progress",
+        "learner-joins",
+        site.pass_until(RECOVERY_NS, |site| site.is_serving(m))?,
+        "m{m} does not join"
+    );
+    Ok(())
+}
+
+pub fn promote(site: &mut Site<'_>, m: usize) -> Outcome {
+    let id = site.cluster.id(m);
+    let is_voter = |members: &Members| members.voters().any(|voter| voter.id == id);
+    change(site, &Request::MemberPromote { id }, is_voter)?;
+
+    let has_applied = |site: &Site<'_>| site.node(m).is_some_and(|node| is_voter(&node.state().members));
+    require!(
+        "no_progress",
+        "learner-is-promoted",
+        site.pass_until(RECOVERY_NS, has_applied)?,
+        "m{m} stays a learner"
+    );
+    Ok(())
+}
+
+pub fn remove(site: &mut Site<'_>, m: usize) -> Outcome {
+    let id = site.cluster.id(m);
+    change(site, &Request::MemberRemove { id }, |members| members.is_removed(id))
+}
+
+/// Repeats `move-leader` once a second, until the machine `m` leads.
+pub fn hand_over_to(site: &mut Site<'_>, m: usize) -> Outcome {
+    let target = site.cluster.id(m);
+    let end_ns = site.cluster.now_ns + RECOVERY_NS;
+
+    while !site.leads(m) {
+        require!(
+            "no_progress",
+            "newcomer-leads",
+            site.cluster.now_ns < end_ns,
+            "m{m} does not become the leader"
+        );
+        let leader = site.machines().find(|other| site.leads(*other));
+        if let Some(leader) = leader {
+            site.request(leader, Request::MoveLeader { target });
+        }
+        site.pass_until(SECOND, |site| site.leads(m))?;
+    }
+    Ok(())
+}
+
+/// The steps of `holdfastctl member replace`.
+pub fn replace(site: &mut Site<'_>, m: usize) -> Outcome {
+    remove(site, m)?;
+    add_learner(site, m)?;
+    promote(site, m)?;
+    site.cluster.mark_intact(m);
+    Ok(())
+}
+
+/// Repeats a request once a second, until the members show its result.
+fn change(site: &mut Site<'_>, request: &Request, is_done: impl Fn(&Members) -> bool) -> Outcome {
+    let end_ns = site.cluster.now_ns + RECOVERY_NS;
+    loop {
+        site.request(endpoint(site), request.clone());
+        if site.pass_until(SECOND, |site| is_done(members(site)))? {
+            return Ok(());
+        }
+
+        let has_time = site.cluster.now_ns < end_ns;
+        require!("no_progress", "operator-changes-members", has_time, "the cluster refuses {request:?}");
+    }
+}
+
+fn endpoint(site: &Site<'_>) -> usize {
+    site.intact().find(|m| site.is_serving(*m)).expect("the intact members work")
+}
+
+fn members<'a>(site: &'a Site<'_>) -> &'a Members {
+    &site.node(endpoint(site)).expect("it serves").state().members
+}

@@ -1,0 +1,65 @@
+//! What the checks still demand when members have bad disks, and when a cluster has lost or left its history.
+
+use std::collections::BTreeSet;
+
+use super::Outcome;
+use super::audit::revision_of_write;
+use super::cluster::Cluster;
+
+/// What has happened to the history of a cluster.
+#[derive(Default)]
+pub struct Past {
+    /// The machines that have ever had a bad disk.
+    pub bad_disks: BTreeSet<usize>,
+    /// Whether members may serve any data for now, so that new calls are void.
+    pub is_given_up: bool,
+    /// Whether the data may come from another cluster, with other clients and clocks.
+    pub is_foreign: bool,
+}
+
+impl Cluster {
+    /// From now on, a member may stop, refuse to start, or have other data. It must still not serve such data.
+    pub fn mark_bad(&mut self, m: usize) {
+        self.members[m].is_bad = true;
+        self.past.bad_disks.insert(m);
+    }
+
+    /// Demands of a member again that it agrees with the others.
+    pub fn mark_intact(&mut self, m: usize) {
+        let was_bad = std::mem::take(&mut self.members[m].is_bad);
+        let gauges = self.members[m].node().map(|node| node.gauges());
+        if let Some(gauges) = gauges.filter(|gauges| was_bad && gauges.is_leader) {
+            self.leaders.insert(gauges.term, m);
+        }
+    }
+
+    /// Judges what clients have seen so far. What they see from now on does not count.
+    pub fn give_up_history(&mut self) -> Outcome {
+        self.audit()?;
+        self.past.is_given_up = true;
+        for call in self.calls.list.iter_mut().filter(|call| call.is_open()) {
+            call.is_void = true;
+        }
+        Ok(())
+    }
+
+    /// Judges clients again, in a history that has the writes of the first one up to this revision.
+    pub fn continue_history(&mut self, kept_revision: i64) {
+        assert!(self.past.is_given_up, "only a history that was given up can lose writes");
+        self.log(|| format!("the cluster must have all writes up to revision {kept_revision}"));
+
+        let mut last_kept = 0;
+        for call in self.calls.list.iter_mut().filter(|call| !call.is_void) {
+            match revision_of_write(call) {
+                Some(revision) if revision <= kept_revision => last_kept = last_kept.max(revision),
+                _ => call.is_void = true,
+            }
+        }
+
+        self.calls.revision = last_kept;
+        self.past.is_given_up = false;
+        self.past.is_foreign |= kept_revision == 0;
+        self.leaders.clear();
+        self.state_hashes.clear();
+    }
+}
