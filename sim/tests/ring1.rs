@@ -6,12 +6,16 @@ use holdfast_report::rings::{self, Ring};
 use holdfast_report::{Group, number, show};
 use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{FULL_MIX_TEST_SEEDS, SeedResults, SeedRunner, Worlds, draw, run_plan};
+use holdfast_sim::small::SmallWorld;
 
 /// The number of seeds with the group `ring-1`.
 const FULL_SEEDS: u64 = 3 * FULL_MIX_TEST_SEEDS;
 
 /// The seeds that show the small worlds to work in the installed simulator too.
 const QUEUE_SEEDS: u64 = 200;
+
+/// Only a few seeds of bad disks have a member that is mistaken for its successor, and the coverage demands one.
+const BAD_DISK_SEEDS: u64 = 150;
 
 fn show_progress(results: &SeedResults) {
     if results.seeds.is_multiple_of(500) {
@@ -40,6 +44,7 @@ fn seeds_pass_all_checks() {
     show(&format!("ring 1: running {} seeds from the base {:#x}", runner.seeds, runner.base));
     let mut all = runner.run();
     all.merge(SeedRunner::of_test(Worlds::Small, QUEUE_SEEDS).run());
+    all.merge(SeedRunner::of_test(Worlds::Only(SmallWorld::BadDisks), BAD_DISK_SEEDS).run());
     let summary = all.summary(start.elapsed().as_secs_f64());
     show(&format!("ring 1: {summary}"));
     rings::record(Ring::Core, &summary);

@@ -392,10 +392,13 @@ impl Cluster {
             _ if self.members[m].is_bad => {}
             Note::BecameLeader { term } => {
                 let earlier = self.leaders.insert(term, m);
+
+                // The only voter needs no stored vote to lead, so a power failure may make it begin its term again.
+                let is_alone = self.node(m).state().members.voters().count() <= 1;
                 require!(
                     "election",
                     "small-one-leader",
-                    earlier.is_none(),
+                    earlier.is_none_or(|earlier| earlier == m && is_alone),
                     "term {term} has a second leader"
                 );
             }
