@@ -4,6 +4,7 @@
 //! as an unrecorded one. `History` has the requests, responses and watches. `Moment::seq` puts both in one order; a
 //! frame of the record comes after the moment of the history with the same number.
 
+mod observation;
 pub mod views;
 
 use holdfast_core::base::MemberId;
@@ -12,6 +13,7 @@ use holdfast_scenarios::named_enum;
 use raft::StateRole;
 use raft::eraftpb::MessageType;
 
+pub use self::observation::append_frames;
 use crate::history::Moment;
 
 /// Everything recorded, in order.
@@ -170,6 +172,8 @@ pub enum Class {
     Fork,
     /// A step of a script.
     Step,
+    /// What the script of a small world does, in its own words.
+    Script,
 }
 
 impl Record {

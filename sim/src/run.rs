@@ -83,9 +83,7 @@ impl fmt::Display for Failure {
         writeln!(f, " {what}  seed {seed:#018x}  turn {}  at {seconds:.3}s", violation.at.turn)?;
         let program = program();
         writeln!(f, " replay   {program} replay {arguments}")?;
-        if let Origin::Profile(_) = self.origin {
-            writeln!(f, " explain  {program} explain {arguments}")?;
-        }
+        writeln!(f, " explain  {program} explain {arguments}")?;
         write!(f, " trace    {trace_hash:016x}")
     }
 }
@@ -138,14 +136,18 @@ pub fn run_small(
     keeps_lines: bool,
 ) -> (Result<SeedReport, Failure>, Vec<String>) {
     let transcript = Transcript::new(keeps_lines);
-    let outcome = world.run(seed, &transcript);
+    let result = judge_small(world, seed, &transcript);
+    (result, transcript.take_lines())
+}
+
+fn judge_small(world: SmallWorld, seed: u64, transcript: &Transcript) -> Result<SeedReport, Failure> {
+    let outcome = world.run(seed, transcript);
 
     let trace_hash = transcript.hash();
-    let result = match outcome {
+    match outcome {
         Ok(()) => Ok(SeedReport { trace_hash, coverage: transcript.coverage(), ..SeedReport::default() }),
         Err(violation) => Err(Job::Small(world, seed).failure(violation, trace_hash)),
-    };
-    (result, transcript.take_lines())
+    }
 }
 
 /// Runs one plan. A panic of the core counts as a failure.
@@ -220,7 +222,7 @@ impl Job {
         SmallWorld::of_seed(seed).map_or_else(plan, |world| Job::Small(world, seed))
     }
 
-    fn seed(&self) -> u64 {
+    pub fn seed(&self) -> u64 {
         match self {
             Job::Plan(plan) => plan.seed,
             Job::Small(_, seed) => *seed,
@@ -243,6 +245,21 @@ impl Job {
         match self {
             Job::Plan(plan) => run_plan((**plan).clone(), keeps_lines),
             Job::Small(world, seed) => run_small(*world, *seed, keeps_lines),
+        }
+    }
+
+    /// Runs it with a record, from which it can be told and shown.
+    pub fn run_recorded(&self) -> (Result<SeedReport, Failure>, RunOutput) {
+        match self {
+            Job::Plan(plan) => run_world(World::new((**plan).clone(), false).with_record()),
+            Job::Small(world, seed) => {
+                let transcript = Transcript::with_recording();
+                let result = judge_small(*world, *seed, &transcript);
+
+                let failed = result.as_ref().err().map(|failure| (*failure.violation).clone());
+                let recording = transcript.take_recording().expect("the transcript has one");
+                (result, recording.into_output(*world, *seed, failed))
+            }
         }
     }
 

@@ -24,6 +24,7 @@ mod outages;
 mod ports;
 mod prefixes;
 mod quotas;
+mod recording;
 mod rest;
 mod schedule;
 mod stamps;
@@ -40,6 +41,7 @@ use crate::rng::Rng;
 use bad_disks::Combination;
 use cluster::Cluster;
 pub use memory::scaled_sizes;
+pub use recording::SCRIPT_CLIENT;
 use storm::Weights;
 pub use transcript::Transcript;
 

@@ -48,6 +48,7 @@ use crate::marks::Marks;
 use crate::plan::{MemberMachine, Plan};
 use crate::record::Record;
 use crate::script::{Expectations, Script, Stage};
+use crate::small::SmallWorld;
 use crate::trace::Trace;
 use clients::Clients;
 use clients::greedy::schedule_greed;
@@ -84,6 +85,8 @@ pub struct World {
 
 /// The results of a run.
 pub struct RunOutput {
+    /// `None`: the run has followed its plan. In a small world, the plan only has the seed and the names.
+    pub small_world: Option<SmallWorld>,
     pub history: History,
     pub failed: Option<Violation>,
     pub trace: Trace,
@@ -231,6 +234,7 @@ impl World {
             history, failed, trace, record, marks, coverage, excuses, counts, performed, ..
         } = self.env;
         RunOutput {
+            small_world: None,
             plan: self.original_plan,
             history,
             failed,

@@ -405,23 +405,9 @@ impl Checks {
         }
         let at = env.current_moment();
         let Some(process) = &machines[m].process else { return };
-        let gauges = process.node.gauges();
-        let election_status = process.node.election_status();
-        let state = MemberState {
-            member: m,
-            role: election_status.role,
-            term: gauges.term,
-            vote: election_status.vote.and_then(|id| machines.number_of(id)),
-            leader: election_status.leader.and_then(|id| machines.number_of(id)),
-            last: gauges.last_index,
-            durable: self.logs[m].last_durable(),
-            committed: gauges.committed,
-            applied: gauges.applied,
-            revision: gauges.revision,
-            compact_revision: gauges.compact_revision,
-            leases: election_status.leases,
-            lease_deadline_ns: election_status.lease_deadline.map(|deadline| process.clock.when(deadline)),
-        };
+        let number_of = |id| machines.number_of(id);
+        let true_ns = |deadline| process.clock.when(deadline);
+        let state = MemberState::of(m, &process.node, self.logs[m].last_durable(), number_of, true_ns);
         if let Some(record) = &mut env.record {
             record.add_member_state(at, state);
         }

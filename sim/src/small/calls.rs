@@ -36,7 +36,7 @@ pub struct Calls {
 pub struct Call {
     pub member: usize,
     pub waiter: WaiterId,
-    credentials: Credentials,
+    pub(super) credentials: Credentials,
     pub request: Request,
     pub sent_ns: u64,
     /// When it went to the node.
@@ -177,6 +177,10 @@ impl Cluster {
 
     /// Sends a request to a running member. Returns the number of the call.
     pub fn send(&mut self, m: usize, request: Request) -> usize {
+        self.send_for(false, m, request)
+    }
+
+    pub(super) fn send_for(&mut self, is_of_load: bool, m: usize, request: Request) -> usize {
         let number = self.calls.list.len();
         let has_ports = self.members[m].ports.is_some();
         let own_client = if has_ports { 16 + (number % 4000) as u16 } else { 0 };
@@ -192,12 +196,14 @@ impl Cluster {
             admitted_ns: self.now_ns,
             known_revision: self.calls.revision,
             reply: None,
-            is_of_load: false,
+            is_of_load,
             is_void: self.past.is_given_up,
             is_given_up: false,
             reading_ns: 0,
             is_being_read: false,
         });
+
+        self.record_call(&self.calls.list[number]);
 
         if self.calls.client.is_some() {
             self.ask_account(number);
@@ -315,6 +321,7 @@ impl Cluster {
         result: Result<Response, Status>,
     ) -> Outcome {
         let number = number_of(waiter);
+        self.record_reply(number, &result);
         let is_held = self.node(m).holds_response(waiter);
         let revision = result.as_ref().ok().and_then(Response::header).map_or(0, |header| header.revision);
 
@@ -338,7 +345,7 @@ impl Cluster {
 
         let call = &self.calls.list[number];
         if !call.is_of_load || call.error().is_some() {
-            self.log(|| call.describe(self.now_ns));
+            self.trace(|| call.describe(self.now_ns));
         }
         self.release_grants(number);
         self.check_response_budget(number)

@@ -251,10 +251,6 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn log(&self, text: impl FnOnce() -> String) {
-        self.transcript.line(self.now_ns, text);
-    }
-
     pub(super) fn describe_members(&self) {
         for (m, member) in self.members.iter().enumerate() {
             self.transcript.describe_member(self.now_ns, m, member.node());

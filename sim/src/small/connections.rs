@@ -13,6 +13,7 @@ use super::member::Exit;
 use super::network::{Arrival, Introduced, Packet, Sender};
 use super::{Outcome, require};
 use crate::plan::SECOND;
+use crate::record::DeliveryResult;
 
 /// The time between two probes, and between two hellos to a process that has not accepted the first.
 const PROBE_NS: u64 = SECOND;
@@ -106,7 +107,7 @@ impl Cluster {
         }
         let earlier = peers.insert(process.m, peer);
         if earlier.is_none_or(|earlier| earlier.state != state || earlier.process != process) {
-            self.log(|| format!("m{m} has {state:?} m{}", process.m));
+            self.trace(|| format!("m{m} has {state:?} m{}", process.m));
         }
     }
 
@@ -225,7 +226,10 @@ impl Cluster {
     pub(super) fn receive(&mut self, m: usize) {
         while let Some(arrival) = self.members[m].connections.arrivals.take_due(self.now_ns) {
             match arrival {
-                Arrival::Packet(sender, packet) => self.on_packet(m, sender, packet),
+                Arrival::Packet(sender, packet, recorded) => {
+                    self.record_delivery(recorded, DeliveryResult::Arrived);
+                    self.on_packet(m, sender, packet);
+                }
                 Arrival::Loss { of, has_ended } => self.report_loss(m, of, has_ended),
             }
         }

@@ -45,8 +45,7 @@ impl Cluster {
         let is_serving = self.members[m].driver.as_ref().is_some_and(|driver| driver.is_serving);
         if is_serving && !self.load.spared.contains(&m) {
             let request = self.draw_request();
-            let number = self.send(m, request);
-            self.calls.list[number].is_of_load = true;
+            self.send_for(true, m, request);
         }
     }
 

@@ -11,10 +11,11 @@ use super::cluster::{Cluster, Due, HEARTBEAT_NS, LEDGER_NS, TimedNote};
 use super::connections::Connections;
 use super::ports::Ports;
 use super::schedule::Task;
-use super::{Outcome, ms, require};
+use super::{Outcome, require};
 use crate::describe::member_id;
 use crate::disk::SimDisk;
 use crate::plan::MS;
+use crate::record::Class;
 use crate::world::true_ms;
 
 /// A member that asks for so many turns in a row, and does nothing in them, is in a loop.
@@ -180,7 +181,7 @@ impl Cluster {
         assert!(self.members[m].driver.is_none(), "m{m} is running");
         let Setup { config, options, .. } = &self.members[m].setup;
         let (id, quota_bytes) = (member_id(self.id(m)), config.admit.quota_bytes);
-        self.log(|| {
+        self.trace(|| {
             format!(
                 "m{m} ({id}) starts; quota: {quota_bytes:?}, memory limit: {:?}",
                 options.memory_limit_bytes
@@ -193,7 +194,7 @@ impl Cluster {
         let driver = match self.open(m) {
             Ok(driver) => driver,
             Err(why) => {
-                self.log(|| format!("m{m} refuses to start: {why}"));
+                self.log_as(Some(m), Class::Start, || format!("m{m} refuses to start: {why}"));
                 let may_refuse = self.members[m].may_stop();
                 require!("recovery", "small-start", may_refuse, "m{m} refuses its directory: {why}");
                 return Ok(());
@@ -207,6 +208,7 @@ impl Cluster {
         member.connections = Connections::default();
         member.timers = Timers { tick_ns: self.now_ns + self.rng.below(HEARTBEAT_NS), ..Timers::default() };
         self.schedule.spawn(Task::Member(m));
+        self.record_start(m);
         Ok(())
     }
 
@@ -238,7 +240,7 @@ impl Cluster {
     /// Ends a process. Its machine closes its connections, so the others notice.
     pub fn kill(&mut self, m: usize) {
         if self.members[m].driver.is_some() {
-            self.log(|| format!("m{m} ends"));
+            self.log_as(Some(m), Class::Crash, || format!("m{m} ends"));
             self.end_process(m);
             self.announce_end(m);
         }
@@ -246,7 +248,7 @@ impl Cluster {
 
     /// Ends a process and its machine, without a sign for the others.
     pub fn lose_power(&mut self, m: usize) {
-        self.log(|| format!("m{m} loses power"));
+        self.log_as(Some(m), Class::Crash, || format!("m{m} loses power"));
         self.end_process(m);
         self.members[m].disk.lose_power();
     }
@@ -257,6 +259,8 @@ impl Cluster {
         }
         self.members[m].ports = None;
         self.schedule.kill(Task::Member(m));
+        self.record_end(m);
+        self.lose_arrivals(m);
         self.calls.on_process_ended(m);
         for watcher in self.watchers.iter_mut().filter(|watcher| watcher.member == m) {
             watcher.on_disconnected();
@@ -269,7 +273,7 @@ impl Cluster {
 
     /// Freezes a running process for this time.
     pub fn pause(&mut self, m: usize, duration_ns: u64) {
-        self.log(|| format!("m{m} is paused for {}", ms(duration_ns)));
+        self.record_pause(m, duration_ns);
         self.disturbed_until_ns = self.disturbed_until_ns.max(self.now_ns + duration_ns);
         self.schedule.pause(Task::Member(m));
         self.add_to_agenda(duration_ns, Due::Resumption { m, run: self.members[m].run_count });
@@ -296,6 +300,7 @@ impl Cluster {
         }
 
         self.take_turn(m, has_tick)?;
+        self.record_member(m);
         self.check_memory(m)?;
         self.perform_turn(m)?;
         if has_tick {
@@ -364,6 +369,7 @@ impl Cluster {
                 Effect::Append { frames, .. } => {
                     self.members[m].written.log_bytes +=
                         holdfast_core::storage::disk::round_up(frames.len() as u64);
+                    self.record_append(m, frames);
                 }
                 Effect::Checkpoint(step) => self.on_checkpoint_step(m, &step)?,
                 Effect::Reply { waiter, result, .. } => self.on_reply(m, waiter, result)?,
@@ -387,7 +393,7 @@ impl Cluster {
     }
 
     fn on_note(&mut self, m: usize, note: Note) -> Outcome {
-        self.log(|| format!("m{m}: {note:?}"));
+        self.record_note(m, &note);
         match note {
             _ if self.members[m].is_bad => {}
             Note::BecameLeader { term } => {
@@ -416,7 +422,7 @@ impl Cluster {
     }
 
     fn evict(&mut self, m: usize, eviction: Eviction) -> Outcome {
-        self.log(|| format!("m{m}: {eviction:?}"));
+        self.trace(|| format!("m{m}: {eviction:?}"));
         match eviction {
             Eviction::UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
             Eviction::ObstructingResponse(waiter) => self.drop_response(number_of(waiter)),

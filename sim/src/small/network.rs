@@ -9,6 +9,7 @@ use holdfast_core::peer::PeerMessage;
 
 use super::cluster::Cluster;
 use crate::plan::MS;
+use crate::record::DeliveryResult;
 
 /// By default, it keeps the order of packets, and loses none.
 #[derive(Default)]
@@ -92,12 +93,10 @@ pub(super) struct Introduced {
 
 /// What reaches a process from the network.
 pub(super) enum Arrival {
-    Packet(Sender, Packet),
+    /// With its number in the record of the run, if there is one.
+    Packet(Sender, Packet, Option<usize>),
     /// Its messages to a member were lost, and perhaps that member has ended.
-    Loss {
-        of: MemberId,
-        has_ended: bool,
-    },
+    Loss { of: MemberId, has_ended: bool },
 }
 
 impl Network {
@@ -159,20 +158,34 @@ impl Cluster {
     /// Sends a packet from one running process to another.
     pub(super) fn transmit(&mut self, from: usize, to: usize, packet: Packet) {
         let Disorder { loss, lateness, repetition, delay_ns_max } = self.network.disorder;
-        if self.network.is_silent(from, to) || self.rng.chance(loss) {
-            return;
+        let is_cut = self.network.is_silent(from, to);
+        if is_cut || self.rng.chance(loss) {
+            let recorded = self.record_sent((from, to), &packet, false);
+            return self
+                .record_delivery(recorded, if is_cut { DeliveryResult::Cut } else { DeliveryResult::Lost });
         }
 
         let sender = self.sender(from);
         if self.rng.chance(repetition) {
             let delay_ns = self.rng.log_between(MS, delay_ns_max);
-            self.let_arrive(to, delay_ns, Arrival::Packet(sender, packet.clone()));
+            let recorded = self.record_sent((from, to), &packet, true);
+            self.let_arrive(to, delay_ns, Arrival::Packet(sender, packet.clone(), recorded));
         }
 
         let is_late = self.rng.chance(lateness);
         let takes_ns =
             if is_late { self.rng.log_between(MS, delay_ns_max) } else { self.time_in_order_ns(from, to) };
-        self.let_arrive(to, takes_ns, Arrival::Packet(sender, packet));
+        let recorded = self.record_sent((from, to), &packet, is_late);
+        self.let_arrive(to, takes_ns, Arrival::Packet(sender, packet, recorded));
+    }
+
+    /// Drops what is on its way to a process that has ended.
+    pub(super) fn lose_arrivals(&mut self, m: usize) {
+        while let Some(arrival) = self.members[m].connections.arrivals.take_due(u64::MAX) {
+            if let Arrival::Packet(.., recorded) = arrival {
+                self.record_delivery(recorded, DeliveryResult::NotRunning);
+            }
+        }
     }
 
     fn time_in_order_ns(&mut self, from: usize, to: usize) -> u64 {

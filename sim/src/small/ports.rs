@@ -92,6 +92,7 @@ impl Cluster {
     }
 
     pub(super) fn refuse_at_port(&mut self, number: usize, status: Status) {
+        self.record_reply(number, &Err(status));
         self.calls.list[number].answer(self.now_ns, Err(status));
         self.release_grants(number);
     }

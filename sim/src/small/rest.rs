@@ -21,7 +21,7 @@ use crate::world::boot::recover_disk;
 
 impl Cluster {
     pub(super) fn come_to_rest(&mut self) -> Outcome {
-        self.log(|| "the clients leave".to_owned());
+        self.record_rest();
         self.load.interval_ns = None;
         self.heal();
         self.settle("a cluster without faults")?;

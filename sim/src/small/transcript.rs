@@ -7,6 +7,7 @@ use std::rc::Rc;
 use holdfast_core::Node;
 
 use super::Outcome;
+use super::recording::Recording;
 use crate::checks::Violation;
 use crate::coverage::{Coverage, Variant};
 use crate::describe::member_id;
@@ -18,7 +19,9 @@ use crate::trace::Trace;
 #[derive(Clone)]
 pub struct Transcript {
     trace: Rc<RefCell<Trace>>,
-    last_turn: Rc<Cell<Moment>>,
+    /// That of the last turn, or of the last event that was recorded.
+    last_moment: Rc<Cell<Moment>>,
+    recording: Option<Rc<RefCell<Recording>>>,
     coverage: Rc<RefCell<Coverage>>,
 }
 
@@ -26,9 +29,28 @@ impl Transcript {
     pub fn new(keeps_lines: bool) -> Transcript {
         Transcript {
             trace: Rc::new(RefCell::new(Trace::new(keeps_lines))),
-            last_turn: Rc::default(),
+            last_moment: Rc::default(),
+            recording: None,
             coverage: Rc::default(),
         }
+    }
+
+    /// One that also keeps a record of the run.
+    pub(crate) fn with_recording() -> Transcript {
+        Transcript { recording: Some(Rc::default()), ..Transcript::new(false) }
+    }
+
+    pub(crate) fn take_recording(&self) -> Option<Recording> {
+        Some(self.recording.as_ref()?.take())
+    }
+
+    /// Lets an event be entered at a moment of its own, if a record is kept.
+    pub(super) fn record<T>(&self, at_ns: u64, enter: impl FnOnce(&mut Recording, Moment) -> T) -> Option<T> {
+        let recording = self.recording.as_ref()?;
+        let last = self.last_moment.get();
+        let at = Moment { seq: last.seq + 1, at_ns, ..last };
+        self.last_moment.set(at);
+        Some(enter(&mut recording.borrow_mut(), at))
     }
 
     pub fn hash(&self) -> u64 {
@@ -52,7 +74,8 @@ impl Transcript {
     }
 
     pub(crate) fn on_turn(&self, at_ns: u64, effect_count: usize) {
-        self.last_turn.set(Moment { seq: 0, at_ns, turn: self.last_turn.get().turn + 1 });
+        let last = self.last_moment.get();
+        self.last_moment.set(Moment { at_ns, turn: last.turn + 1, ..last });
         self.trace.borrow_mut().fold(at_ns ^ effect_count as u64);
     }
 
@@ -63,7 +86,7 @@ impl Transcript {
             let assertion = Violation { check: "assert", rule: "small-panic", what, at: Moment::default() };
             Err(panic.downcast().map_or(assertion, |violation| *violation))
         });
-        outcome.map_err(|violation| Violation { at: self.last_turn.get(), ..violation })
+        outcome.map_err(|violation| Violation { at: self.last_moment.get(), ..violation })
     }
 
     /// Adds a line with the role, sizes, alarms and doubts of a member.

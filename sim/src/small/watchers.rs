@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     pub fn close_watcher(&mut self, number: usize) {
-        self.log(|| format!("the stream of watcher {number} is closed"));
+        self.trace(|| format!("the stream of watcher {number} is closed"));
         self.send_on_stream(number, StreamOp::Close);
         self.watchers[number].on_disconnected();
     }
@@ -98,7 +98,7 @@ impl Cluster {
     pub(super) fn on_watch_response(&mut self, stream: StreamId, response: &WatchResponse) -> Outcome {
         let number = stream.0 as usize;
         if response.canceled {
-            self.log(|| format!("watcher {number} receives {response:?}"));
+            self.trace(|| format!("watcher {number} receives {response:?}"));
         }
 
         let watcher = &mut self.watchers[number];

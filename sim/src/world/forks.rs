@@ -9,13 +9,12 @@ mod machine;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use bytes::Bytes;
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::Note;
 use holdfast_core::internal::seen::HistoryId;
 use holdfast_core::internal::state::State;
 use holdfast_core::request::Credentials;
-use holdfast_core::storage::wal::{Entry, RawFrame};
+use holdfast_core::storage::wal::Entry;
 use holdfast_core::{Effect, Input, Instant, Node, Request};
 use holdfast_scenarios::{Down, RequestOutcome};
 
@@ -23,7 +22,7 @@ use self::machine::Machine;
 use super::World;
 use super::event::Event;
 use crate::plan::MS;
-use crate::record::Class;
+use crate::record::{Class, append_frames};
 
 /// Each forked member takes a turn in this time. A message or a flush takes as long.
 const TURN_NS: u64 = 5 * MS;
@@ -109,22 +108,6 @@ pub(super) fn fork_op(request: u32) -> Option<usize> {
     request.checked_sub(FIRST_REQUEST).map(|number| number as usize)
 }
 
-impl ForkedMember {
-    fn on_append(&mut self, mut frames: Bytes) {
-        while let Some(raw) = RawFrame::read(&frames) {
-            frames = frames.slice(raw.encoded_len()..);
-            let frame = raw.decode().expect("the node has just encoded it");
-            if frame.snapshot.is_some() {
-                self.log.clear();
-            }
-            if let Some(first) = frame.entries.first() {
-                self.log.truncate(self.log.partition_point(|entry| entry.index < first.index));
-            }
-            self.log.extend(frame.entries);
-        }
-    }
-}
-
 impl World {
     pub(super) fn is_forked(&self, m: usize) -> bool {
         self.forks.members.contains_key(&m)
@@ -189,7 +172,7 @@ impl World {
 
     fn perform_forked(&mut self, m: usize, effect: Effect) {
         match effect {
-            Effect::Append { frames, .. } => self.forked(m).on_append(frames),
+            Effect::Append { frames, .. } => append_frames(&mut self.forked(m).log, frames),
             Effect::Send { to, message } => {
                 let from = self.machines[m].id;
                 let is_connected =

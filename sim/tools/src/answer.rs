@@ -13,6 +13,7 @@ use holdfast_core::{Request, Status};
 use holdfast_sim::describe;
 use holdfast_sim::history::Op;
 use holdfast_sim::run::{Failure, arguments, program};
+use holdfast_sim::small::SmallWorld;
 use holdfast_sim::world::{Counts, RunOutput};
 
 use crate::experiment::{Experiment, Fault, Symptom, has_random_faults};
@@ -61,7 +62,22 @@ impl Answer {
         self.shown_ns.or(self.at_ns).unwrap_or(output.history.recovery_since.at_ns.saturating_sub(1))
     }
 
+    /// Its faults are no steps that could be left out, so no cause is searched.
+    fn of_small_world(world: SmallWorld, failure: Option<&Failure>) -> Answer {
+        let violation = failure.map(|failure| &failure.violation);
+        let line = match violation {
+            Some(violation) => format!("A check of the world `{}` fails: {}.", world.name(), violation.what),
+            None => format!("The world `{}` has run its script. No guarantee is broken.", world.name()),
+        };
+        let at_ns = violation.map(|violation| violation.at.at_ns);
+        Answer { lines: vec![line], at_ns, title: "a check fails", shown_ns: None, cause: Vec::new() }
+    }
+
     fn within(output: &RunOutput, failure: Option<&Failure>, turns_max: u64) -> Answer {
+        if let Some(world) = output.small_world {
+            return Answer::of_small_world(world, failure);
+        }
+
         let Some(symptom) = Symptom::of(output, failure) else {
             let mut draft = Draft::new(output);
             draft.add_summary();

@@ -11,6 +11,7 @@ use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::record::{Class, DeliveryResult, MemberState, MessageRecord, Note, Record, SpanKind, What};
+use holdfast_sim::small::SCRIPT_CLIENT;
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::recorded_plan::PerformedAction;
 use raft::StateRole;
@@ -66,7 +67,10 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         held: Vec::new(),
         has_full_disk: false,
         link_faults: Vec::new(),
-        of_steps: output.performed.steps.iter().filter_map(|step| step.op).map(client_of).collect(),
+        of_steps: match output.small_world {
+            Some(_) => BTreeSet::from([SCRIPT_CLIENT]),
+            None => output.performed.steps.iter().filter_map(|step| step.op).map(client_of).collect(),
+        },
         of_holders: output
             .holders
             .iter()
@@ -234,6 +238,7 @@ impl<'a> Narrator<'a> {
                 self.add(Topic::Cluster, "recovery: the faults end, and the cluster must make progress");
             }
             (Class::Phase, _) => self.add(Topic::Cluster, "final reads: every member must return all data"),
+            (Class::Script, _) => self.add(Topic::Fault, text),
             (Class::Fork, _) => self.add(Topic::Cluster, text),
             (Class::Crash, Some(m)) => {
                 self.states[m] = None;

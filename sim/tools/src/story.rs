@@ -45,7 +45,8 @@ pub fn lines(output: &RunOutput) -> Vec<Line> {
     let mut sentences = narrate(output);
     let is_short =
         |topic| sentences.iter().filter(|sentence| sentence.topic == topic).count() <= REQUESTS_MAX;
-    let [has_requests, has_random_requests] = [Topic::Request, Topic::RandomRequest].map(is_short);
+    let has_requests = is_short(Topic::Request);
+    let has_random_requests = is_short(Topic::RandomRequest) && output.small_world.is_none();
 
     // What follows the last step is the business of the checks.
     let omits_recovery = output.plan.is_like_lab() && output.failed.is_none();

@@ -1,9 +1,11 @@
 //! The page of `explain` loads nothing and matches the run.
 
 use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
-use holdfast_sim::run::{Failure, arguments, run_plan, run_world};
+use holdfast_sim::run::{Failure, Job, arguments, run_plan, run_world};
+use holdfast_sim::small::SmallWorld;
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::explain::{Page, Subject, Window};
+use holdfast_sim_tools::story;
 use serde_json::Value;
 
 /// A plan whose planted fault is detected after some partitions and elections.
@@ -56,6 +58,24 @@ fn recording_does_not_change_the_run() {
             output.counts.messages + output.counts.messages_repeated
         );
         assert!(record.frames.is_sorted_by_key(|frame| (frame.at.at_ns, frame.at.seq)));
+    }
+}
+
+#[test]
+fn each_small_world_has_a_story_and_a_page_of_the_same_run() {
+    for world in SmallWorld::ALL {
+        let job = Job::Small(world, 1);
+        let (result, output) = job.run_recorded();
+        let hashes = [result, job.run()].map(|result| result.expect("all checks pass").trace_hash);
+        assert_eq!(hashes[0], hashes[1], "{world:?}");
+
+        let story = story::with_times(&output, &story::lines(&output));
+        assert!(story.iter().any(|line| line.contains(" leads in term ")), "{world:?}: {story:#?}");
+
+        let subject =
+            Subject { about: job.arguments(), failure: None, output: &output, replay: String::new() };
+        let page = subject.page(Window::default()).expect("the run was recorded");
+        assert!(!rows(&run_of(&page.html), "notes").is_empty(), "{world:?}");
     }
 }
 

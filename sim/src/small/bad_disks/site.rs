@@ -7,6 +7,7 @@ use holdfast_core::internal::driver::Setup;
 use holdfast_core::{Node, Request};
 
 use super::volume::Lineage;
+use crate::describe;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, HEARTBEAT_NS};
@@ -184,13 +185,13 @@ impl Site<'_> {
         self.is_serving(m) && self.node(m).is_some_and(|node| node.gauges().has_leader && !node.is_in_doubt())
     }
 
-    pub fn log(&self, text: impl FnOnce() -> String) {
+    pub fn log(&self, text: impl Fn() -> String) {
         self.cluster.log(text);
     }
 
     /// Sends the request of an operator, who looks at the members instead of the response.
     pub fn request(&mut self, m: usize, request: Request) {
-        self.log(|| format!("m{m} receives {request:?}"));
+        self.log(|| format!("the operator sends m{m} `{}`", describe::request(&request)));
         self.cluster.send(m, request);
     }
 

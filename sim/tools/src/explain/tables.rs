@@ -303,7 +303,7 @@ impl<'a> Tables<'a> {
             Class::Disk => 2,
             Class::Phase => 3,
             Class::Node | Class::Fork => 4,
-            Class::Step => 5,
+            Class::Step | Class::Script => 5,
         };
         let text = self.texts.number(note.text.clone());
         self.notes.push(json!([at.at_ns, at.turn, none(note.member), class, text]));

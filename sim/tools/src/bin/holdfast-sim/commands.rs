@@ -179,6 +179,28 @@ impl Seed {
     }
 }
 
+/// Identifies a run of the full mix, of a scenario or of a small world.
+#[derive(clap::Args)]
+struct AnySeed {
+    #[command(flatten)]
+    seed: Seed,
+    /// Run the seed in this small world, such as `memory`; default: the full mix (`full`).
+    #[arg(long, value_parser = parse_worlds, conflicts_with_all = ["scenario", "profile", "members", "plant"])]
+    world: Option<Worlds>,
+}
+
+impl AnySeed {
+    /// Errors: the scenario file is invalid.
+    fn job(&self) -> Result<Job, String> {
+        let seed = self.seed.seed.unwrap_or(1);
+        match self.world {
+            Some(Worlds::Only(world)) => Ok(Job::Small(world, seed)),
+            Some(Worlds::Small) => Ok(Job::Small(SmallWorld::drawn_from(seed), seed)),
+            Some(Worlds::All | Worlds::FullMix) | None => Ok(Job::Plan(Box::new(self.seed.plan()?))),
+        }
+    }
+}
+
 /// Prints an error of the user's input, and returns exit code 2.
 fn refuse(why: &str) -> ExitCode {
     eprintln!("holdfast-sim: {why}");

@@ -3,17 +3,16 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_sim::run::{arguments, program, run_world};
-use holdfast_sim::world::World;
+use holdfast_sim::run::program;
 use holdfast_sim_tools::explain::{Bound, Subject, Window};
 
 use super::demo::write;
-use super::{Seed, refuse};
+use super::{AnySeed, refuse};
 
 #[derive(clap::Args)]
 pub struct Explain {
     #[command(flatten)]
-    seed: Seed,
+    seed: AnySeed,
     /// Path of the page, or of only its lanes if it ends in .svg; default: a file in target/sim.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -28,18 +27,18 @@ pub struct Explain {
 impl Explain {
     /// Exit code 0: the page is written, even if the run failed; 2: it is not.
     pub fn run(&self) -> ExitCode {
-        let plan = match self.seed.plan() {
-            Ok(plan) => plan,
+        let job = match self.seed.job() {
+            Ok(job) => job,
             Err(error) => return refuse(&error),
         };
         let real_path = |path: &Option<PathBuf>| path.as_ref()?.canonicalize().ok();
-        if real_path(&self.output).is_some_and(|output| Some(output) == real_path(&self.seed.scenario)) {
+        if real_path(&self.output).is_some_and(|output| Some(output) == real_path(&self.seed.seed.scenario)) {
             return refuse("the page would overwrite its scenario; choose another --output");
         }
 
-        let seed = plan.seed;
-        let arguments = arguments(&plan);
-        let (result, output) = run_world(World::new(plan, false).with_record());
+        let seed = job.seed();
+        let arguments = job.arguments();
+        let (result, output) = job.run_recorded();
         let failure = result.as_ref().err();
         let subject = Subject {
             about: arguments.trim_start_matches('-').replace(" --", "  "),

@@ -2,40 +2,35 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::{Failure, Worlds, arguments, program, run_small, run_world};
+use holdfast_sim::run::{Failure, Job, arguments, program, run_small, run_world};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 
-use super::{Seed, parse_worlds, refuse};
+use super::{AnySeed, refuse};
 
 #[derive(clap::Args)]
 pub struct Replay {
     #[command(flatten)]
-    seed: Seed,
-    /// Run the seed in this small world, such as `memory`; default: the full mix (`full`).
-    #[arg(long, value_parser = parse_worlds)]
-    #[arg(conflicts_with_all = ["scenario", "profile", "members", "plant", "from"])]
-    world: Option<Worlds>,
+    seed: AnySeed,
     /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
     /// Print the trace from this turn on.
-    #[arg(long, conflicts_with = "last")]
+    #[arg(long, conflicts_with_all = ["last", "world"])]
     from: Option<u64>,
 }
 
 impl Replay {
     pub fn run(&self) -> ExitCode {
-        if let Some(Worlds::Only(world)) = self.world {
-            let (result, lines) = run_small(world, self.seed.seed.unwrap_or(1), true);
-            self.print_trace(&lines);
-            return print_result(
-                result.map(|report| format!("passed, with the trace {:016x}", report.trace_hash)),
-            );
-        }
-
-        let plan = match self.seed.plan() {
-            Ok(plan) => plan,
+        let plan = match self.seed.job() {
+            Ok(Job::Plan(plan)) => *plan,
+            Ok(Job::Small(world, seed)) => {
+                let (result, lines) = run_small(world, seed, true);
+                self.print_trace(&lines);
+                return print_result(
+                    result.map(|report| format!("passed, with the trace {:016x}", report.trace_hash)),
+                );
+            }
             Err(why) => return refuse(&why),
         };
         let (result, output) = run_world(World::new(plan, true));

@@ -2,17 +2,15 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::run_world;
-use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::story::{folded_lines, lines, with_times};
 
-use super::{Seed, refuse};
+use super::{AnySeed, refuse};
 
 #[derive(clap::Args)]
 pub struct Story {
     #[command(flatten)]
-    seed: Seed,
+    seed: AnySeed,
     /// Print repeated lines too, instead of folding them.
     #[arg(long)]
     all: bool,
@@ -21,11 +19,11 @@ pub struct Story {
 impl Story {
     /// Exit code 0: all checks have passed; 2: the arguments are invalid; 10 to 13: a check has failed.
     pub fn run(&self) -> ExitCode {
-        let plan = match self.seed.plan() {
-            Ok(plan) => plan,
+        let job = match self.seed.job() {
+            Ok(job) => job,
             Err(why) => return refuse(&why),
         };
-        let (result, output) = run_world(World::new(plan, false).with_record());
+        let (result, output) = job.run_recorded();
         println!("{}\n", Answer::of(&output, result.as_ref().err()));
         let story = if self.all { lines(&output) } else { folded_lines(&output) };
         with_times(&output, &story).iter().for_each(|line| println!("{line}"));
