@@ -15,6 +15,7 @@ mod denials;
 mod floods;
 mod handovers;
 mod histories;
+mod hoards;
 mod load;
 mod member;
 mod members;
@@ -50,6 +51,7 @@ named_enum! {
     pub enum SmallWorld {
         BadDisks = "bad-disks",
         Volumes = "volumes",
+        Forks = "forks",
         Outages = "outages",
         Handovers = "handovers",
         Members = "members",
@@ -72,14 +74,12 @@ impl SmallWorld {
     /// Of 100 seeds, so many belong to this world.
     fn percent(self) -> u32 {
         match self {
-            SmallWorld::BadDisks => 12,
-            SmallWorld::Outages => 10,
-            SmallWorld::Volumes => 7,
+            SmallWorld::BadDisks | SmallWorld::Forks | SmallWorld::Outages => 9,
             SmallWorld::Memory => 7,
-            SmallWorld::Checkpoints => 6,
-            SmallWorld::Handovers | SmallWorld::Quotas => 5,
-            SmallWorld::Stamps | SmallWorld::Timers => 4,
-            SmallWorld::Members | SmallWorld::Prefixes => 3,
+            SmallWorld::Volumes | SmallWorld::Checkpoints => 6,
+            SmallWorld::Handovers | SmallWorld::Quotas | SmallWorld::Stamps => 4,
+            SmallWorld::Members | SmallWorld::Timers => 3,
+            SmallWorld::Prefixes => 2,
         }
     }
 
@@ -107,6 +107,7 @@ impl SmallWorld {
         let script = match self {
             SmallWorld::BadDisks => return bad_disks::run(seed, transcript).map(drop),
             SmallWorld::Volumes => return Combination::of_seed(seed).run(seed, transcript).map(drop),
+            SmallWorld::Forks => return run_on_cluster(seed, transcript, bad_disks::beyond::run),
             SmallWorld::Outages => outages::run,
             SmallWorld::Handovers => handovers::run,
             SmallWorld::Members => members::run,

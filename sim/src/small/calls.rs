@@ -31,6 +31,8 @@ pub struct Calls {
     pub value_count: u64,
     /// The acknowledged writes that have changed a key.
     pub write_count: u64,
+    /// No earlier call of the load is open.
+    pub(super) first_open: usize,
 }
 
 pub struct Call {

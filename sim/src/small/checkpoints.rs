@@ -88,9 +88,19 @@ fn write_bulk(cluster: &mut Cluster, m: usize) -> Outcome {
     cluster.call(m, Request::Txn(txn)).map(drop)
 }
 
+/// Makes hundreds of revisions, which fill whatever the store groups by revision. Their results may be unknown.
+fn write_burst(cluster: &mut Cluster, m: usize) -> Outcome {
+    let puts: Vec<Request> = (0..300).map(|_| Request::Put(cluster.calls.put("burst", 10))).collect();
+    let calls: Vec<usize> = puts.into_iter().map(|put| cluster.send(m, put)).collect();
+    calls.into_iter().try_for_each(|number| cluster.await_reply(number).map(drop))
+}
+
 /// Changes what a checkpoint or a snapshot has copied, or is about to copy.
 fn work_between_slices(cluster: &mut Cluster, m: usize) -> Outcome {
     cluster.watch(m, "bulk/", 0);
+    if cluster.rng.chance(0.3) {
+        write_burst(cluster, m)?;
+    }
     for _ in 0..3 {
         let revision = cluster.calls.revision;
         let request = match cluster.rng.below(4) {

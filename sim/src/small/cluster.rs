@@ -243,7 +243,10 @@ impl Cluster {
                     self.schedule.resume(Task::Member(m));
                 }
                 Due::Resumption { .. } => {}
-                Due::Load => self.send_load(),
+                Due::Load => {
+                    self.check_time_limit()?;
+                    self.send_load();
+                }
                 Due::ResponseRead { call } => self.release_response(call),
                 Due::EventsRead { watcher, bytes } => self.return_credit(watcher, bytes),
             },

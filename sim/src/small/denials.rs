@@ -47,8 +47,8 @@ pub fn block_client(cluster: &mut Cluster, m: usize) -> Outcome {
     let seconds = if is_ended_early { 3600 } else { 1 };
 
     let end_ns = cluster.now_ns + SECOND;
-    let ports = cluster.members[m].ports.as_mut().expect("the member has a limit");
-    ports.rules.blocks.add(Instant(cluster.now_ns), client.clone(), seconds).expect("it is the only block");
+    let now = Instant(cluster.now_ns);
+    cluster.ports(m).rules.blocks.add(now, client.clone(), seconds).expect("it is the only block");
 
     cluster.expect_of(GREEDY_CLIENT, m, Request::Status, (Ok(()), "an operator needs it to end a block"))?;
     while cluster.now_ns < end_ns {
@@ -59,7 +59,7 @@ pub fn block_client(cluster: &mut Cluster, m: usize) -> Outcome {
     }
 
     if is_ended_early {
-        cluster.members[m].ports.as_mut().expect("the member has a limit").rules.blocks.remove(&client);
+        cluster.ports(m).rules.blocks.remove(&client);
     }
     let request = cluster.draw_call();
     cluster.expect_of(GREEDY_CLIENT, m, request, (Ok(()), "its block has ended"))

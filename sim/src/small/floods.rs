@@ -3,11 +3,11 @@
 
 use holdfast_core::{Request, Response};
 
-use super::calls::{get, list};
+use super::calls::{delete, get, list};
 use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::memory::{PAGE_COUNT, Site, page};
 use super::{Outcome, require};
-use crate::plan::MS;
+use crate::plan::{MS, SECOND};
 
 pub const MODEST_CLIENT: u16 = 1;
 pub const FIRST_GREEDY_CLIENT: u16 = 2;
@@ -120,6 +120,30 @@ pub fn write_on_few_connections(cluster: &mut Cluster, site: Site) -> Outcome {
     let modest = cluster.send_as(client, m, Request::Put(put));
 
     cluster.expect_to_pass(modest, &flood)?;
+    cluster.expect_served(&flood)
+}
+
+/// One connection always has writes waiting, for longer than any one of them may. None is refused.
+pub fn write_without_a_break(cluster: &mut Cluster, site: Site) -> Outcome {
+    const OPEN_COUNT: usize = 100;
+    const SLOW_NS: u64 = 40 * MS;
+
+    let flush_times: Vec<u64> = cluster.members.iter().map(|member| member.flush_ns).collect();
+    cluster.members.iter_mut().for_each(|member| member.flush_ns = SLOW_NS);
+
+    // The deletion of a key that does not exist passes the log, and takes no space.
+    let send =
+        |it: &mut Cluster| it.send_as(FIRST_GREEDY_CLIENT, site.m, Request::DeleteRange(delete("absent")));
+    let mut flood: Vec<usize> = (0..OPEN_COUNT).map(|_| send(cluster)).collect();
+    let end_ns = cluster.now_ns + REQUEST_NS + SECOND;
+    while cluster.now_ns < end_ns {
+        cluster.expect_served(&[flood.remove(0)])?;
+        flood.push(send(cluster));
+    }
+
+    for (member, flush_ns) in cluster.members.iter_mut().zip(flush_times) {
+        member.flush_ns = flush_ns;
+    }
     cluster.expect_served(&flood)
 }
 

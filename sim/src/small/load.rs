@@ -4,8 +4,8 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::request::{DeleteRangeRequest, LeaseGrantRequest, RequestOp, TxnRequest};
 use holdfast_core::{Request, Response};
 
-use super::calls::{Call, bytes, get, list};
-use super::cluster::{Cluster, Due, HEARTBEAT_NS};
+use super::calls::{Call, Calls, bytes, get, list};
+use super::cluster::{Cluster, Due, HEARTBEAT_NS, REQUEST_NS};
 use super::{Outcome, ms, require};
 
 /// All keys of the load begin with it.
@@ -47,6 +47,20 @@ impl Cluster {
             let request = self.draw_request();
             self.send_for(true, m, request);
         }
+    }
+
+    /// Whatever the faults are, a member that runs answers each call of the load when its time is over.
+    pub(super) fn check_time_limit(&mut self) -> Outcome {
+        let Calls { list, first_open, .. } = &mut self.calls;
+        while list.get(*first_open).is_some_and(|call| !call.is_open() || !call.is_of_load) {
+            *first_open += 1;
+        }
+
+        let Some(call) = list.get(*first_open) else { return Ok(()) };
+        let since_ns = call.sent_ns.max(self.members[call.member].resumes_ns);
+        let is_in_time = self.now_ns <= since_ns + REQUEST_NS + 3 * HEARTBEAT_NS;
+        require!("timeout", "small-call-ends", is_in_time, "{}", call.describe(self.now_ns));
+        Ok(())
     }
 
     fn draw_request(&mut self) -> Request {

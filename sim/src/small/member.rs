@@ -31,6 +31,8 @@ pub struct Member {
     pub flush_ns: u64,
     pub step_ns: u64,
     pub turn_ns: u64,
+    /// That for a write of the ledger, if it differs from a flush.
+    pub ledger_ns: Option<u64>,
     /// The next steps of checkpoints that fail.
     pub failing_step_count: u32,
     /// It loses power before it performs the next effect of this kind.
@@ -50,6 +52,8 @@ pub struct Member {
     pub written: Written,
     pub run_count: u64,
     pub started_ns: u64,
+    /// When its last pause ends.
+    pub resumes_ns: u64,
     pub(super) connections: Connections,
     timers: Timers,
 }
@@ -101,6 +105,7 @@ impl Member {
             flush_ns,
             step_ns: flush_ns,
             turn_ns: MS / 20,
+            ledger_ns: None,
             failing_step_count: 0,
             fatal_effect: None,
             clock_ahead_ms: 0,
@@ -112,6 +117,7 @@ impl Member {
             written: Written::default(),
             run_count: 0,
             started_ns: 0,
+            resumes_ns: 0,
             connections: Connections::default(),
             timers: Timers::default(),
         }
@@ -139,7 +145,8 @@ impl Member {
         let reasons_ns = [wake_ns, self.connections.arrivals.next_ns(), Some(self.connections.upkeep_ns)];
         let turn_ns = reasons_ns.into_iter().flatten().fold(tick_ns, u64::min).max(idle_ns);
 
-        let writes = [(flush, self.flush_ns), (step, self.step_ns), (ledger, self.flush_ns)];
+        let writes =
+            [(flush, self.flush_ns), (step, self.step_ns), (ledger, self.ledger_ns.unwrap_or(self.flush_ns))];
         let ends_ns = writes.into_iter().filter_map(|(write, longest_ns)| Some(write?.end_ns(longest_ns)));
         Some(ends_ns.fold(turn_ns, u64::min))
     }
@@ -151,7 +158,7 @@ impl Member {
             write.take_if(|write| write.end_ns(longest_ns) <= now_ns).is_some()
         };
 
-        if has_ended(&mut timers.ledger, self.flush_ns) {
+        if has_ended(&mut timers.ledger, self.ledger_ns.unwrap_or(self.flush_ns)) {
             driver.store_ledger(disk);
         }
         if has_ended(&mut timers.flush, self.flush_ns) {
@@ -275,6 +282,7 @@ impl Cluster {
     pub fn pause(&mut self, m: usize, duration_ns: u64) {
         self.record_pause(m, duration_ns);
         self.disturbed_until_ns = self.disturbed_until_ns.max(self.now_ns + duration_ns);
+        self.members[m].resumes_ns = self.members[m].resumes_ns.max(self.now_ns + duration_ns);
         self.schedule.pause(Task::Member(m));
         self.add_to_agenda(duration_ns, Due::Resumption { m, run: self.members[m].run_count });
     }

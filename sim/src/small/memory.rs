@@ -11,7 +11,7 @@ use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::load::PREFIX;
 use super::member::Member;
 use super::watchers::WatcherState;
-use super::{Outcome, denials, floods, require};
+use super::{Outcome, denials, floods, hoards, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
 
@@ -85,9 +85,12 @@ pub struct Site {
 
 type Greed = fn(&mut Cluster, Site) -> Outcome;
 
-const GREEDS: [(&str, Greed); 11] = [
+const GREEDS: [(&str, Greed); 14] = [
     ("many lists on one connection", floods::list_on_one_connection),
     ("many writes on a few connections", floods::write_on_few_connections),
+    ("writes on one connection without a break", floods::write_without_a_break),
+    ("leaked streams beside those that renew leases", hoards::leak_streams_beside_renewals),
+    ("large requests that arrive in parts", hoards::upload_in_parts),
     ("a reader that outlasts the requests behind it", outlast_requests),
     ("a watcher that reads slowly, and never has read everything", trickle_events),
     ("lists that are read at once", read_pages),

@@ -33,12 +33,13 @@ struct Roles {
 
 type Fault = fn(&mut Cluster, Roles) -> Outcome<Cost>;
 
-const FAULTS: [(&str, Fault); 22] = [
+const FAULTS: [(&str, Fault); 23] = [
     ("messages for an earlier run of a follower", repeat_old_messages),
     ("broken connections of a follower", break_connections),
     ("a leader with entries that are never committed", strand_entries),
     ("a leader whose disk is slow now and then", hamper_leader),
     ("a follower that falls silent during its snapshot", interrupt_snapshot),
+    ("a distant follower that needs a large snapshot", slow_down_snapshot),
     ("nothing", no_fault),
     ("the end of the leader", kill_leader),
     ("the end of the leader", kill_leader),
@@ -69,6 +70,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     cluster.found(size, |member, _| {
         member.setup.config.limits.log_tail_bytes_max = TAIL_BYTES;
         member.setup.config.limits.checkpoint_piece_bytes_max = 2 << 10;
+        member.setup.options.testing.sizes.record_bytes_max = 2 << 10;
     })?;
     cluster.begin_load(25 * MS, 30, 300)?;
     cluster.pass_up_to(SECOND)?;
@@ -466,6 +468,25 @@ fn interrupt_snapshot(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 
     await_snapshot(cluster, roles, 4 * SECOND)?;
     Ok(Cost { snapshot_count: 2, victim: Some(roles.follower), ..Cost::default() })
+}
+
+/// However long a transfer takes, it goes on while it makes progress.
+fn slow_down_snapshot(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    write_without(cluster, roles)?;
+    for number in 0..cluster.rng.between(30, 60) {
+        cluster.put(roles.leader, &format!("large/{number}"), TAIL_BYTES / 2, "a majority runs")?;
+    }
+
+    let delay_ns = cluster.rng.between(2 * HEARTBEAT_NS, 4 * HEARTBEAT_NS);
+    cluster.network.distant = Some((roles.follower, delay_ns));
+    cluster.load.spared.push(roles.follower);
+    cluster.start(roles.follower)?;
+
+    // That is time for one chunk in each round trip.
+    await_snapshot(cluster, roles, 100 * 2 * delay_ns)?;
+    cluster.heal();
+    cluster.load.spared.clear();
+    Ok(Cost { snapshot_count: 1, victim: Some(roles.follower), ..Cost::default() })
 }
 
 fn await_snapshot(cluster: &mut Cluster, roles: Roles, pause_ns: u64) -> Outcome {

@@ -19,17 +19,20 @@ use super::{Outcome, require};
 const SCALE: Scale =
     Scale { modest_bytes: 4 << 10, small_bytes: 2 << 10, window_bytes: 256, running_count: 64 };
 const CALL_BYTES: u64 = 256;
+const STREAM_BYTES: u64 = 4 << 10;
 
 /// Each watch stream is a client of its own. Their numbers follow those of the clients with calls.
 const FIRST_WATCHING_CLIENT: u64 = 1 << 16;
 
 pub struct Ports {
-    account: Account<usize>,
+    pub account: Account<usize>,
     pub rules: ClientRules,
     /// By client.
     connections: BTreeMap<u64, ConnectionId>,
     /// What the open calls have been granted, by their numbers.
     grants: BTreeMap<usize, Vec<Grant>>,
+    /// What the idle streams of each client have been granted.
+    streams: BTreeMap<u64, Vec<Grant>>,
 }
 
 impl Ports {
@@ -39,11 +42,45 @@ impl Ports {
             rules: ClientRules::default(),
             connections: BTreeMap::new(),
             grants: BTreeMap::new(),
+            streams: BTreeMap::new(),
         }
     }
 
     fn connection_of(&mut self, client: u64) -> ConnectionId {
         *self.connections.entry(client).or_insert_with(|| self.account.open(client, 0))
+    }
+
+    pub fn is_connected(&self, client: u16) -> bool {
+        self.connections.contains_key(&client.into())
+    }
+
+    /// Opens a stream on which nothing is sent, until its connection ends. Returns whether that is admitted.
+    pub fn open_stream(&mut self, client: u16, kind: HoldingKind) -> bool {
+        let id = self.connection_of(client.into());
+        let AccountAnswer::Admit(grant) = self.account.ask(id, Need { kind, bytes: STREAM_BYTES }) else {
+            return false;
+        };
+        self.streams.entry(client.into()).or_default().push(grant);
+        true
+    }
+
+    /// Lets a large request arrive in parts. Returns their grants, or `None` if a part is refused.
+    pub fn receive_in_parts(&mut self, client: u16, parts_bytes: &[u64]) -> Option<Vec<Grant>> {
+        let id = self.connection_of(client.into());
+        let announced_bytes = parts_bytes.iter().sum();
+        let mut earlier_bytes = 0;
+        let mut grants = Vec::new();
+
+        for &bytes in parts_bytes {
+            let kind = HoldingKind::Request { earlier_bytes, announced_bytes };
+            let AccountAnswer::Admit(grant) = self.account.ask(id, Need { kind, bytes }) else {
+                grants.into_iter().for_each(|grant| self.account.release(grant));
+                return None;
+            };
+            grants.push(grant);
+            earlier_bytes += bytes;
+        }
+        Some(grants)
     }
 
     /// Each client has a machine, and each of its connections a port.
@@ -183,10 +220,26 @@ impl Cluster {
         Ok(())
     }
 
+    pub(super) fn ports(&mut self, m: usize) -> &mut Ports {
+        self.members[m].ports.as_mut().expect("the member has a limit")
+    }
+
+    /// All clients of a member close their connections. Then they must hold nothing.
+    pub(super) fn check_account_is_empty(&mut self, m: usize) -> Outcome {
+        let Some(ports) = &self.members[m].ports else { return Ok(()) };
+        for id in ports.connections.values().copied().collect::<Vec<_>>() {
+            self.disconnect(m, id)?;
+        }
+
+        let total = self.ports(m).account.total();
+        let is_empty = total.bytes() == 0 && total.slot_count == 0;
+        require!("leftover", "small-account-is-empty", is_empty, "without clients, m{m} counts {total:?}");
+        Ok(())
+    }
+
     /// A client closes its connection. Its next call opens another one.
     pub(super) fn hang_up(&mut self, m: usize, client: u16) -> Outcome {
-        let ports = self.members[m].ports.as_mut().expect("the member has a limit");
-        let id = ports.connection_of(client.into());
+        let id = self.ports(m).connection_of(client.into());
         self.disconnect(m, id)
     }
 
@@ -196,6 +249,9 @@ impl Cluster {
         let Some((client, _)) = ports.connections.extract_if(.., |_, open| *open == id).next() else {
             return Ok(());
         };
+        for grant in ports.streams.remove(&client).unwrap_or_default() {
+            ports.account.release(grant);
+        }
         if let Some(watcher) = client.checked_sub(FIRST_WATCHING_CLIENT) {
             self.close_watcher(watcher as usize);
             return Ok(());

@@ -33,6 +33,7 @@ impl Cluster {
         self.check_times()?;
 
         (0..self.watchers.len()).for_each(|number| self.close_watcher(number));
+        self.running().try_for_each(|m| self.check_account_is_empty(m))?;
         self.await_empty_hands()?;
         self.check_ledgers()?;
         self.running().try_for_each(|m| self.check_stored(m))?;

@@ -12,6 +12,7 @@ use holdfast_core::internal::state::{STAMPS_SINCE, STATE_VERSION};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::{AuthRequest, LeaseGrantRequest, PutRequest, Secret};
 
+use super::calls::Call;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::times::answer_of;
 use super::{Outcome, require};
@@ -115,7 +116,7 @@ impl Script<'_> {
 
     fn take_step(&mut self) -> Outcome {
         let is_alone = self.cluster.members.len() == 1;
-        match self.cluster.rng.below(9) {
+        match self.cluster.rng.below(10) {
             0 => self.restart_leader(),
             1 => self.lead_with_wrong_clock(),
             2 => self.end_lease(),
@@ -129,6 +130,7 @@ impl Script<'_> {
                 self.cluster.network.lost = Some(|message| matches!(message, PeerMessage::Forward { .. }));
                 self.cluster.pass(2 * ELECTION_NS)
             }
+            8 if !is_alone => self.take_over_with_wrong_clock(),
             _ => self.cluster.pass_up_to(2 * SECOND),
         }
     }
@@ -157,8 +159,7 @@ impl Script<'_> {
 
     /// The wrong clock begins and ends to lead by being set, by a restart, or by a transfer.
     fn lead_with_wrong_clock(&mut self) -> Outcome {
-        // A question that was still open could be answered while the wrong clock hides the right times.
-        self.cluster.pass(2 * ELECTION_NS)?;
+        self.await_answers()?;
         self.write_at_leader()?;
         let from_ns = self.cluster.now_ns;
         let m = self.cluster.other_than(&[]);
@@ -177,6 +178,42 @@ impl Script<'_> {
 
         // Nobody asks a member until it has applied the correction.
         self.cluster.pass(HEARTBEAT_NS)
+    }
+
+    /// A member with a wrong clock is elected before it has applied the last times of its predecessor.
+    fn take_over_with_wrong_clock(&mut self) -> Outcome {
+        self.await_answers()?;
+        self.write_at_leader()?;
+        let from_ns = self.cluster.now_ns;
+        let leader = self.cluster.settle("a cluster without faults")?;
+        let successor = self.cluster.other_than(&[leader]);
+
+        let usual_ns = self.cluster.members[leader].flush_ns;
+        for m in self.cluster.running().filter(|m| *m != successor) {
+            self.cluster.members[m].flush_ns = 1000 * SECOND;
+        }
+        self.cluster.pass_up_to(ELECTION_NS / 2)?;
+
+        self.cluster.members[successor].clock_ahead_ms += self.error_ms;
+        self.cluster.kill(leader);
+        self.cluster.members.iter_mut().for_each(|member| member.flush_ns = usual_ns);
+        self.write_at_leader()?;
+
+        self.cluster.members[successor].clock_ahead_ms -= self.error_ms;
+        self.write_at_leader()?;
+        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns);
+        self.cluster.start(leader)?;
+        self.cluster.settle("a cluster without faults")?;
+        self.cluster.pass(HEARTBEAT_NS)
+    }
+
+    /// A question that stayed open could be answered while a wrong clock hides the right times.
+    fn await_answers(&mut self) -> Outcome {
+        let is_open_question = |call: &Call| call.is_open() && matches!(call.request, Request::Changes(_));
+        while let Some(number) = self.cluster.calls.list.iter().position(is_open_question) {
+            self.cluster.await_reply(number)?.ok();
+        }
+        Ok(())
     }
 
     fn set_clock(&mut self, m: usize, by_ms: i64) -> Outcome {

@@ -9,13 +9,16 @@ use holdfast_core::{Effect, Input, Request};
 
 use super::Outcome;
 use super::calls::{NEVER, delete};
-use super::cluster::{Cluster, HEARTBEAT_NS, LEDGER_NS};
+use super::cluster::{Cluster, HEARTBEAT_NS, LEDGER_NS, REQUEST_NS};
 use super::load::PREFIX;
 use super::network::Disorder;
 use crate::plan::{MS, SECOND};
 
 /// It outlasts the time limit of a request, and that of the ledger.
 const FAULT_NS_MAX: u64 = LEDGER_NS + 2 * SECOND;
+
+/// So many faults last longer than a request may wait.
+const LONG_FAULT_CHANCE: f64 = 0.12;
 
 /// The load is no heavier than this.
 const INTERVAL_NS_MIN: u64 = 80 * MS;
@@ -71,8 +74,8 @@ pub fn run(cluster: &mut Cluster, weights: Weights) -> Outcome {
     let mut storm = Storm { cluster, usual, clock_error_ms, wrong_since_ns: None };
 
     for _ in 0..storm.cluster.rng.between(2, 8) {
-        storm.strike(weights);
         let duration_ns = storm.draw_duration();
+        storm.strike(weights, duration_ns);
         storm.cluster.pass(duration_ns)?;
         if storm.cluster.rng.chance(0.5) {
             storm.end_faults()?;
@@ -85,23 +88,28 @@ pub fn run(cluster: &mut Cluster, weights: Weights) -> Outcome {
 
 impl Storm<'_> {
     fn draw_duration(&mut self) -> u64 {
-        self.cluster.rng.log_between(HEARTBEAT_NS / 4, FAULT_NS_MAX)
+        let rng = &mut self.cluster.rng;
+        if rng.chance(LONG_FAULT_CHANCE) {
+            rng.between(REQUEST_NS + SECOND, FAULT_NS_MAX)
+        } else {
+            rng.log_between(HEARTBEAT_NS / 4, REQUEST_NS)
+        }
     }
 
-    fn strike(&mut self, Weights { processes, network, disks, clocks, clients }: Weights) {
+    fn strike(&mut self, Weights { processes, network, disks, clocks, clients }: Weights, duration_ns: u64) {
         let any = self.cluster.rng.pick(&self.usual).m;
         let m = self.cluster.leader().filter(|_| self.cluster.rng.chance(0.4)).unwrap_or(any);
 
         match self.cluster.rng.weighted(&[processes, network, disks, clocks, clients]) {
-            0 => self.strike_process(m),
-            1 => self.strike_network(m),
-            2 => self.strike_disk(m),
+            0 => self.strike_process(m, duration_ns),
+            1 => self.strike_network(m, duration_ns),
+            2 => self.strike_disk(m, duration_ns),
             3 => self.strike_clock(m),
             _ => self.strike_with_client(m),
         }
     }
 
-    fn strike_process(&mut self, m: usize) {
+    fn strike_process(&mut self, m: usize, duration_ns: u64) {
         const FATAL_EFFECTS: [fn(&Effect) -> bool; 6] = [
             |effect| matches!(effect, Effect::Append { .. }),
             |effect| matches!(effect, Effect::Reply { .. }),
@@ -110,7 +118,6 @@ impl Storm<'_> {
             |effect| matches!(effect, Effect::Reclaim { .. }),
             |effect| matches!(effect, Effect::Note(note) if !matches!(note, Note::EntryApplied(_))),
         ];
-        let duration_ns = self.draw_duration();
         let cluster = &mut *self.cluster;
 
         match cluster.rng.below(6) {
@@ -122,8 +129,7 @@ impl Storm<'_> {
         }
     }
 
-    fn strike_network(&mut self, m: usize) {
-        let duration_ns = self.draw_duration();
+    fn strike_network(&mut self, m: usize, duration_ns: u64) {
         let other = self.cluster.rng.pick(&self.usual).m;
         let Cluster { network, rng, .. } = self.cluster;
 
@@ -152,15 +158,16 @@ impl Storm<'_> {
         }
     }
 
-    fn strike_disk(&mut self, m: usize) {
-        let duration_ns = self.draw_duration();
+    fn strike_disk(&mut self, m: usize, duration_ns: u64) {
         let Cluster { members, rng, .. } = self.cluster;
         let member = &mut members[m];
 
-        match rng.below(4) {
+        // A write takes at least half of its longest time.
+        match rng.below(5) {
             0 => member.step_ns = duration_ns,
             1 => member.failing_step_count = 1,
-            _ => member.flush_ns = duration_ns,
+            2 => member.ledger_ns = Some(2 * duration_ns),
+            _ => member.flush_ns = 2 * duration_ns,
         }
         self.cluster.log(|| format!("the disk of m{m} is slow, or fails a checkpoint"));
     }
@@ -213,6 +220,7 @@ impl Storm<'_> {
             let member = &mut self.cluster.members[m];
             member.flush_ns = flush_ns;
             member.step_ns = step_ns;
+            member.ledger_ns = None;
             member.fatal_effect = None;
             if member.driver.is_none() {
                 self.cluster.start(m)?;

@@ -1,12 +1,12 @@
 //! Courses in which a loss may go unnoticed, or a majority has wrong data. Even then, no member may spread the harm.
 
-use holdfast_core::storage::ledger;
-use holdfast_core::verdict::Remedy;
+use holdfast_core::storage::ledger::{self, DoubtCause};
+use holdfast_core::verdict::{Reason, Remedy};
 
-use super::mishap::directory_of_other_cluster;
+use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
 use super::site::{RECOVERY_NS, Site};
 use super::story::{check_intact_members, found_cluster, read_all, write};
-use super::volume::Lineage;
+use super::volume::{Lineage, shrink_to};
 use super::{hosts, operator};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, LEDGER_NS};
@@ -17,22 +17,27 @@ const MANY_WRITES: u64 = 80;
 
 type Course = fn(&mut Site<'_>) -> Outcome;
 
-/// Each with its number of voters.
-const COURSES: [(usize, Course); 9] = [
-    (3, forget_an_election),
-    (3, found_again_without_the_survivor),
-    (3, serve_alone_unnoticed),
-    (5, meet_a_stranger_without_a_ledger),
-    (3, return_with_an_abandoned_fork),
-    (3, return_to_copies_from_before_the_growth),
-    (3, return_to_a_copy_that_does_not_list_the_leader),
-    (3, return_to_an_early_copy_beside_a_replay),
-    (3, return_with_a_fork_that_one_voter_sees),
+/// Each with its weight and its number of voters. In the heavy ones, few runs reach the moment that matters.
+const COURSES: [(u32, usize, Course); 12] = [
+    (4, 3, forget_an_election),
+    (1, 3, found_again_without_the_survivor),
+    (1, 3, serve_alone_unnoticed),
+    (4, 5, meet_a_stranger_without_a_ledger),
+    (1, 3, return_with_an_abandoned_fork),
+    (4, 3, return_to_copies_from_before_the_growth),
+    (1, 3, return_to_a_copy_that_does_not_list_the_leader),
+    (1, 3, return_to_an_early_copy_beside_a_replay),
+    (1, 3, return_with_a_fork_that_one_voter_sees),
+    (1, 3, run_a_copy_with_the_same_urls),
+    (1, 3, lose_all_evidence_beside_a_stranger),
+    (2, 3, crash_while_catching_up),
 ];
 
+/// These courses leave members of several histories behind, so no storm can follow, and no rest.
 pub fn run(cluster: &mut Cluster) -> Outcome {
-    let (size, course) = *cluster.rng.pick(&COURSES);
-    course(&mut Site::new(cluster, size))
+    let (_, size, course) = COURSES[cluster.rng.weighted(&COURSES.map(|(weight, ..)| weight))];
+    course(&mut Site::new(cluster, size))?;
+    cluster.audit()
 }
 
 /// A term gets two leaders. The member with the entries of the first one must not serve them as those of the second.
@@ -319,6 +324,79 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
         site.pass_until(20 * SECOND, has_way_out)?,
         "m{forked} has another log, but neither stops nor asks for its replacement"
     );
+    Ok(())
+}
+
+/// "A process that serves clients stays" (guarantees.md), also if nothing else tells it from its copy.
+fn run_a_copy_with_the_same_urls(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    let (original, copy) = (0, site.hosts.len());
+    site.add_copy_of(original, site.cluster.members[original].disk.clone());
+    site.cluster.members[copy].setup = site.cluster.members[original].setup.clone();
+    site.hosts[copy].has_no_clients = true;
+    write(site, 3)?;
+
+    site.start(copy)?;
+    let has_stopped = site.pass_until(5 * SECOND, |site| site.node(copy).is_none())?;
+    require!("identity", "same-copy-stops", has_stopped, "the copy of m{original} runs beside it");
+    read_all(site, original)
+}
+
+/// One of two other hosts calls a member removed whose files have nothing to compare. That is not most of them.
+fn lose_all_evidence_beside_a_stranger(site: &mut Site<'_>) -> Outcome {
+    let [damaged, stranger] = [0, 1];
+    found_cluster(site, false)?;
+    site.cluster.lose_power(damaged);
+    site.cluster.lose_power(stranger);
+    site.give_up_guarantee()?;
+
+    let member = &mut site.cluster.members[damaged];
+    damage_header(&mut member.disk, member.last_append.as_ref().expect("it has run"));
+    member.disk.remove(ledger::FILE).expect("it has met others");
+
+    let seed = site.cluster.rng.next();
+    site.cluster.members[stranger].disk =
+        Site::of_earlier_cluster(seed, 3, stranger, |it| shrink_to(it, stranger))?;
+    site.hosts[stranger].lineage = Lineage::Earlier(stranger);
+    site.has_members_file = true;
+    [stranger, damaged].into_iter().try_for_each(|m| hosts::start(site, m))
+}
+
+/// A member with a damaged log loses power again while it catches up, with a slow ledger. Its doubt must survive that.
+fn crash_while_catching_up(site: &mut Site<'_>) -> Outcome {
+    let damaged = 0;
+    for m in site.machines() {
+        keep_log(site, m, true);
+        site.cluster.members[m].setup.config.limits.append_bytes_max = 1;
+    }
+    found_cluster(site, false)?;
+    write(site, 1)?;
+    site.cluster.lose_power(damaged);
+    site.cluster.mark_bad(damaged);
+    write(site, 30)?;
+
+    let Cluster { members, rng, .. } = site.cluster;
+    let member = &mut members[damaged];
+    write_noise(&mut member.disk, member.last_append.as_ref().expect("it has run"), rng);
+    member.ledger_ns = Some(RECOVERY_NS);
+    site.start(damaged)?;
+
+    // It may also refuse its log. Otherwise the power fails as soon as it has new entries on its disk.
+    let Some(node) = site.node(damaged) else { return Ok(()) };
+    let last_index = node.gauges().last_index;
+    let has_more = |cluster: &Cluster| cluster.node(damaged).log_progress().persisted.0 > last_index;
+    site.cluster.pass_until(2 * SECOND, has_more)?;
+
+    // After a write that looks torn, a member may wait for any shorter time.
+    let reason = site.cluster.node(damaged).verdict().grounds().map(|grounds| &grounds.reason);
+    let was_in_doubt = matches!(reason, Some(Reason::Doubt { cause: DoubtCause::DamagedAppend, .. }));
+    site.cluster.lose_power(damaged);
+
+    site.cluster.network.silenced.insert(damaged);
+    site.start(damaged)?;
+    site.pass(SECOND)?;
+    let has_forgotten = was_in_doubt && site.node(damaged).is_some_and(|node| !node.is_in_doubt());
+    require!("durability", "doubt-survives-a-crash", !has_forgotten, "m{damaged} no longer doubts its log");
     Ok(())
 }
 

@@ -77,6 +77,12 @@ impl Mishap {
         )
     }
 
+    /// Whether the member's own files may show it.
+    pub(super) fn is_damage(self) -> bool {
+        use Mishap::*;
+        matches!(self, BitInLastAppend | NoiseInLastAppend | LastAppendLost | BlockDamaged | FileLost)
+    }
+
     pub(super) fn strike(self, site: &mut Site<'_>, m: usize, copies: &Copies) -> Outcome {
         site.log(|| format!("m{m}: {self:?}"));
         site.cluster.mark_bad(m);

@@ -48,6 +48,12 @@ pub fn run(cluster: &mut Cluster) -> Outcome<Vec<Mishap>> {
     }
     mishaps.iter().try_for_each(|(m, mishap)| mishap.strike(site, *m, &copies))?;
 
+    for (m, mishap) in &mishaps {
+        if mishap.is_damage() && site.cluster.rng.chance(0.5) {
+            crash_during_first_start(site, *m)?;
+        }
+    }
+
     let returning: Vec<usize> =
         shuffled(site).into_iter().filter(|m| mishaps.get(m) != Some(&Mishap::Gone)).collect();
     if is_blackout && mishaps.len() == 1 && !lagging.is_empty() && site.cluster.rng.chance(0.4) {
@@ -201,6 +207,19 @@ pub fn write(site: &mut Site<'_>, further: u64) -> Outcome {
         site.pass_until(5 * RECOVERY_NS, has_written)?,
         "a majority accepts no writes"
     );
+    Ok(())
+}
+
+/// The power fails again before the member has met another one, or has written its ledger.
+fn crash_during_first_start(site: &mut Site<'_>, m: usize) -> Outcome {
+    site.cluster.network.silenced.insert(m);
+    site.cluster.members[m].ledger_ns = Some(RECOVERY_NS);
+    site.start(m)?;
+    site.pass(2 * STEP_NS)?;
+
+    site.cluster.lose_power(m);
+    site.cluster.members[m].ledger_ns = None;
+    site.cluster.network.silenced.clear();
     Ok(())
 }
 

@@ -201,7 +201,7 @@ fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCo
 }
 
 /// Founds a cluster, and removes all members but one, or forces them out.
-fn shrink_to(site: &mut Site<'_>, last: usize) -> Outcome {
+pub fn shrink_to(site: &mut Site<'_>, last: usize) -> Outcome {
     found_cluster(site, false)?;
     site.pass(5 * SECOND)?;
     let others: Vec<usize> = site.machines().filter(|m| *m != last).collect();
