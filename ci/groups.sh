@@ -4,16 +4,17 @@
 groups=()
 declare -A description_of=() paths_of=()
 
-# group NAME DESCRIPTION [PATH...]: a change in one of the paths runs the group, whether or not it is its turn.
+# group NAME DESCRIPTION [PATH...]: a change in one of the paths runs the group. `ci/release` runs all.
 group() {
     groups+=("$1")
     description_of[$1]=$2
     paths_of[$1]=${*:3}
 }
 
-group ring-1 "the tests of the core's simulator at their full size"
-group ring-2 "1,000 seeds of the whole server, optimised"
-group ring-3 "the slow tests with real processes at their full size"
+group ring-1 "the tests of the core's simulator at their full size" sim/src/{marks,pairs,seeds}.rs
+group ring-2 "1,000 seeds of the whole server, optimised" sim/madsim/src
+group ring-3 "the slow tests with real processes at their full size" \
+    ci/{bad-disks,{bad_disks,disk_case,local_cluster,one_bad_disk,whole_volumes}.py}
 group upgrades "moves from earlier releases of etcd, and back to them" net/etcd
 group console "the console and the simulator's page in a browser" \
     server/ctl/console 'server/ctl/src/console*' 'sim/tools/src/explain*' \
@@ -26,7 +27,7 @@ group packages "the tarball, the .deb, the .rpm, the lab's packages and the char
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
 group coverage "the share of the core that random seeds reach" ci/coverage.txt
-group planted "the seeds still find thirty of the planted bugs"
+group planted "the seeds still find the planted bugs that need few of them" sim/mutants/results.tsv
 group macos "everything compiles for macOS" ci/macos
 group counts "the core's instructions and allocations" \
     core/src Cargo.{lock,toml} 'ci/counts*' tests/counts docs/counts.tsv
@@ -34,19 +35,14 @@ group counts "the core's instructions and allocations" \
 # The groups that `cargo test` knows (tests/report/src/groups.rs). The first two belong to the fixed part.
 groups_of_tests=(etcd patches ring-1 ring-2 ring-3 upgrades console clients)
 
-# Git does not record which commits have arrived together. In a clone without changes of its own, those of this many
-# hours before the last one count as new.
-new_commit_hours=12
-
 # Prints the last commit that is not part of the change, or nothing if all commits are.
 base_of_change() {
-    local base last_s
+    local base
     base=$(git merge-base HEAD origin/main 2> /dev/null) || base=""
     if [[ -n $base && -n $(changed_files "$base" .) ]]; then
         echo "$base"
     else
-        last_s=$(git log -1 --format=%ct)
-        git rev-list -1 --first-parent --min-age=$((last_s - new_commit_hours * 3600)) HEAD
+        git rev-parse --quiet --verify HEAD^ || true
     fi
 }
 
@@ -56,12 +52,12 @@ changed_files() {
     git ls-files --others --exclude-standard -- "${@:2}"
 }
 
-# needed_groups BASE: prints the group whose turn it is, and those whose paths have changed since BASE.
+# needed_groups BASE: prints the groups whose paths have changed since BASE.
 needed_groups() {
-    local name paths turn=$(($(git rev-list --count HEAD) % ${#groups[@]}))
+    local name paths
     for name in "${groups[@]}"; do
         read -ra paths <<< "${paths_of[$name]}"
-        if [[ $name == "${groups[turn]}" || (${#paths[@]} -gt 0 && -n $(changed_files "$1" "${paths[@]}")) ]]; then
+        if [[ -n $(changed_files "$1" "${paths[@]}") ]]; then
             echo "$name"
         fi
     done

@@ -25,14 +25,16 @@ fn is_root(tree: &Tree, path: &str) -> bool {
     targets.filter_map(|target| target["src_path"].as_str()).any(|root| root.ends_with(&end))
 }
 
-/// Whether the file above it in the tree of modules has a `mod` for it.
+/// Whether the file above it in the tree of modules has a `mod` for it. That may be any root in the same folder.
 fn is_declared(tree: &Tree, path: &str) -> bool {
     let stem = path.trim_end_matches(".rs");
     let (folder, name) = stem.rsplit_once('/').unwrap_or(("", stem));
     let declaration = format!("mod {name};");
-    let above = ["/lib.rs", "/main.rs", ".rs"].map(|end| format!("{folder}{end}"));
-    let mut above = above.iter().filter_map(|above| tree.get(above));
-    above.any(|text| source::code(text).contains(&declaration))
+    let is_above = |other: &str| {
+        let is_beside = other.rsplit_once('/').is_some_and(|(others_folder, _)| others_folder == folder);
+        other.strip_suffix(".rs") == Some(folder) || (is_beside && is_root(tree, other))
+    };
+    tree.sources("").any(|(other, text)| is_above(other) && source::code(text).contains(&declaration))
 }
 
 /// Whether an attribute or a manifest has its path.

@@ -10,4 +10,7 @@ fn main() {
     for line in holdfast_report::take_closing_lines() {
         println!("{line}");
     }
+    println!(
+        "`cargo test` leaves out the test programs `further` and `simulator`; `cargo test-all` has them too"
+    );
 }

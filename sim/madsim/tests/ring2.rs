@@ -176,7 +176,7 @@ fn three_members_are_linearizable_under_faults() {
     assert!(acked > 50 * seeds, "the clients receive too few responses: {acked}");
 }
 
-/// One of each `step` scenarios, or all at the full size. The sample changes with the sources.
+/// One of each `step` scenarios, or all at the full size.
 fn sample_of<T>(scenarios: &[T], step: usize) -> impl Iterator<Item = &T> {
     let step = Ring2.sample_or_full(step, 1);
     scenarios.iter().skip(holdfast_sim::seeds::base() as usize % step).step_by(step)
@@ -200,7 +200,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
         );
     }
     let (mut failed, mut sum) = (0, ScenarioReport::default());
-    for scenario in sample_of(&supported, 4) {
+    for scenario in &supported {
         let results = runner(Ring2.sample_or_full(1, 8)).run(|seed| run_scenario(scenario.plan(seed)));
         for failure in &results.failed {
             println!("FAIL {}", failure.why);

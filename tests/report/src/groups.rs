@@ -10,7 +10,8 @@ const GROUPS: &str = "HOLDFAST_GROUPS";
 /// Selects all groups.
 const FULL: &str = "HOLDFAST_FULL";
 
-/// Checks that are selected together. `.ci/run` always selects the first two, and the others in rotation.
+/// Checks that are selected together. `.ci/run` always selects the first two, and the others if their files have
+/// changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
     /// Comparisons with the reference release of etcd.
@@ -92,7 +93,7 @@ pub(crate) fn closing_lines() -> Vec<String> {
     vec![
         format!("groups of further checks that were not selected: {}", omitted.join(", ")),
         format!(
-            "`{GROUPS}={example} cargo test` adds one, and `{FULL}=1` all; see docs/internals/testing.md#groups"
+            "`{GROUPS}={example} cargo test-all` adds one, and `{FULL}=1` all; see docs/internals/testing.md#groups"
         ),
     ]
 }
