@@ -70,6 +70,8 @@ pub(crate) struct Trust {
     has_explained: bool,
     peers: BTreeMap<MemberId, Peer>,
     refusals: BTreeMap<MemberId, Refusal>,
+    /// By member: the last run that was heard although the log has a later one, and the tick at which that began.
+    overtaken_runs: BTreeMap<MemberId, (u64, u64)>,
     /// The revision at which this run began to serve clients.
     first_revision: Option<i64>,
     /// The last run that has served clients from this data before this one, or 0.
@@ -142,6 +144,7 @@ impl Trust {
             has_explained: false,
             peers: BTreeMap::new(),
             refusals: BTreeMap::new(),
+            overtaken_runs: BTreeMap::new(),
             first_revision: None,
             newest: None,
             fingerprints,

@@ -123,7 +123,7 @@ impl Trust {
 
         self.has_news = true;
         if let Err(objection) = self.judge(own, &other) {
-            self.refusals.insert(from, Refusal { objection, introduction: other, tick: self.ticks });
+            self.on_refused(own, Refusal { objection, introduction: other, tick: self.ticks });
             return None;
         }
         self.refusals.remove(&from);

@@ -9,6 +9,10 @@ use crate::verdict::{Grounds, Reason, Refused, Remedy};
 /// How long a refusal counts. A member that is refused tries again in less than half of this time.
 const REFUSAL_NS: u64 = 12_000_000_000;
 
+/// The last introductions of a process that has ended arrive within this time of each other, before its connections
+/// time out. A member that is refused tries again only after this time.
+const LAST_WORDS_NS: u64 = 4_000_000_000;
+
 /// Election timeouts without a leader after which a member gives way to a forced cluster.
 const LEADERLESS_ELECTIONS: u64 = 5;
 
@@ -30,6 +34,30 @@ impl Refusal {
 }
 
 impl Trust {
+    /// A late introduction of a run that has ended looks like that of an old copy that has gone on by itself: it lacks
+    /// the run that has followed. Only the copy is heard again. A start must not wait for that, since it could
+    /// begin a second cluster meanwhile.
+    pub(super) fn on_refused(&mut self, own: Own<'_>, refusal: Refusal) {
+        let other = &refusal.introduction;
+        let mine = self.introduction(own, other.from);
+        let may_be_late = own.is_serving
+            && refusal.objection == Objection::Diverged
+            && other.lacks_run_known_to(&mine)
+            && other.shares_a_run_with(&mine)
+            && !self.log_differs_from(own, other);
+
+        if may_be_late {
+            let run = other.runs.current();
+            let earlier = self.overtaken_runs.get(&other.from).filter(|(earlier, _)| *earlier == run);
+            let first_tick = earlier.map_or(self.ticks, |(_, tick)| *tick);
+            self.overtaken_runs.insert(other.from, (run, first_tick));
+            if self.ticks < first_tick + self.ticks_in(LAST_WORDS_NS) {
+                return;
+            }
+        }
+        self.refusals.insert(other.from, refusal);
+    }
+
     /// Forgets old refusals, and prolongs the wait of a lone member that another cluster claims. A single other member
     /// does not prove which data is right, so that start only waits.
     pub(super) fn review_refusals(&mut self, own: Own<'_>) {

@@ -84,6 +84,11 @@ pub enum Event {
     LedgerStored {
         run: u32,
     },
+    /// The copy of an introduction arrives at last. Its sender may have ended.
+    LateIntroduction {
+        run: u32,
+        from_run: u32,
+    },
     /// A completion arrives at the node.
     Complete {
         run: u32,
@@ -245,6 +250,7 @@ impl World {
                 self.if_running(run, |world, m| world.machines.schedule_turn_now(&mut world.env, m))
             }
             Event::LedgerStored { run } => self.if_running(run, World::on_ledger_stored),
+            Event::LateIntroduction { run, from_run } => self.on_late_introduction(run, from_run),
             Event::Message { index } => self.on_message(index),
             Event::Lost { run, to } => {
                 self.if_running(run, |world, m| world.machines.on_lost(&mut world.env, m, to as usize))
@@ -286,7 +292,7 @@ impl World {
     }
 
     /// Calls `handle` with the member, if this run of its process has not ended.
-    fn if_running(&mut self, run: u32, handle: impl FnOnce(&mut World, usize)) {
+    pub(super) fn if_running(&mut self, run: u32, handle: impl FnOnce(&mut World, usize)) {
         let m = self.env.history.runs[run as usize].member;
         if self.machines[m].run_number() == Some(run as usize) {
             handle(self, m);

@@ -4,15 +4,20 @@
 
 use bytes::Bytes;
 use holdfast_core::Input;
+use holdfast_core::introduction::Introduction;
 
 use super::World;
+use super::environment::Phase;
 use super::event::Event;
 use super::machines::process::Meeting;
 use super::network::MessageInFlight;
-use crate::plan::MS;
+use crate::plan::{MS, NetworkPlan};
 
 /// Heartbeat intervals after which the introductions are repeated.
 const REPEAT_TICKS: u64 = 10;
+
+/// Introductions are rare, so each is late so many times more often than a message.
+const INTRODUCTION_LATENESS: f64 = 10.0;
 
 /// The longest write of a ledger.
 const LEDGER_NS_MAX: u64 = 20 * MS;
@@ -65,9 +70,35 @@ impl World {
             self.checks.observe_meeting(&mut self.env, &self.machines, [from, to], verdict);
             let run = self.machines[from].run_number().expect("it is running");
             self.machines[to].process.as_mut().expect("it is running").meetings.insert(run, meeting);
+            self.delay_copy([from, to], &introduction);
             self.pass_news(to, Input::Introduced(Box::new(introduction)));
         }
         meeting.is_accepted
+    }
+
+    /// Each of two connections carries introductions, and one of them may stall.
+    fn delay_copy(&mut self, [from, to]: [usize; 2], introduction: &Introduction) {
+        let NetworkPlan { late, late_ns, .. } = self.network.plan;
+        let link = (from * self.machines.len() + to) as u64;
+        let mut rng = self.env.random.rng_for("late introduction", link, self.env.clock.now_ns);
+        let [from_run, run] =
+            [from, to].map(|m| self.machines[m].run_number().expect("it is running") as u32);
+        let is_stalled = self.network.late_introductions.contains_key(&(from_run, run));
+        if is_stalled || !rng.chance(INTRODUCTION_LATENESS * late) {
+            return;
+        }
+
+        self.network.late_introductions.insert((from_run, run), introduction.clone());
+        let delay_ns = rng.log_between(late_ns.0, late_ns.1);
+        self.env.clock.schedule_after(delay_ns, Event::LateIntroduction { run, from_run });
+    }
+
+    /// Like other late copies, it is dropped when the faults end.
+    pub(super) fn on_late_introduction(&mut self, run: u32, from_run: u32) {
+        let introduction = self.network.late_introductions.remove(&(from_run, run)).expect("it was delayed");
+        if self.env.phase == Phase::Faults {
+            self.if_running(run, |world, m| world.pass_news(m, Input::Introduced(Box::new(introduction))));
+        }
     }
 
     /// Only a member in doubt has to act before its next tick.

@@ -7,6 +7,7 @@ mod filter;
 
 use std::collections::BTreeMap;
 
+use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::PeerMessage;
 use holdfast_scenarios::{FilterAction, LinkFault};
 
@@ -33,6 +34,8 @@ pub struct Network {
     arrived_sent_ns: Vec<u64>,
     /// The last snapshot transfer on each link.
     transfers: BTreeMap<(usize, usize), u64>,
+    /// The copies of introductions that are late, by the runs of sender and receiver.
+    pub late_introductions: BTreeMap<(u32, u32), Introduction>,
     /// The message filters of a script.
     pub filters: Vec<ActiveFilter>,
 }
@@ -96,6 +99,7 @@ impl Network {
             free: Vec::new(),
             arrived_sent_ns: vec![0; size * size],
             transfers: BTreeMap::new(),
+            late_introductions: BTreeMap::new(),
             filters: Vec::new(),
         }
     }

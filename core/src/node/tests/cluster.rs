@@ -10,6 +10,7 @@ mod disks;
 mod downgrade;
 mod handovers;
 mod integrity;
+mod late_introductions;
 mod long_entries;
 mod no_quorum;
 mod removals;
