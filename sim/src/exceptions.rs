@@ -124,8 +124,7 @@ mod tests {
 
     #[test]
     fn quoted_guarantees_are_in_the_manual() {
-        let manual =
-            std::fs::read_to_string("../../docs/use/guarantees.md").expect("tests run in their package");
+        let manual = include_str!("../../docs/use/guarantees.md");
         let manual = manual.split_whitespace().collect::<Vec<_>>().join(" ");
 
         for words in Exception::ALL.iter().map(|exception| exception.guarantee()) {
