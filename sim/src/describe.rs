@@ -232,6 +232,8 @@ pub fn response(result: &Result<Response, Status>) -> String {
             status.errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
         }
         Response::Auth { answer, .. } => in_words(answer),
+        // A page of the trail has thousands of words.
+        Response::Changes { answer, .. } => format!("{:.120}...", in_words(answer)),
         Response::Compact { .. } | Response::LeaseRevoke { .. } | Response::MoveLeader => "ok".to_owned(),
         other => in_words(other),
     }

@@ -223,6 +223,7 @@ impl Cluster {
 
     /// Lets time pass until the condition holds. Returns false if it does not within `ns_max`.
     pub fn pass_until(&mut self, ns_max: u64, condition: impl FnMut(&Cluster) -> bool) -> Outcome<bool> {
+        self.tell_network();
         Schedule::run(self, self.now_ns + ns_max, condition)
     }
 

@@ -36,6 +36,7 @@ impl Cluster {
     /// Judges what clients have seen so far. What they see from now on does not count.
     pub fn give_up_history(&mut self) -> Outcome {
         self.audit()?;
+        self.log(|| "the guarantees do not cover what follows".to_owned());
         self.past.is_given_up = true;
         for call in self.calls.list.iter_mut().filter(|call| call.is_open()) {
             call.is_void = true;
@@ -46,7 +47,9 @@ impl Cluster {
     /// Judges clients again, in a history that has the writes of the first one up to this revision.
     pub fn continue_history(&mut self, kept_revision: i64) {
         assert!(self.past.is_given_up, "only a history that was given up can lose writes");
-        self.log(|| format!("the cluster must have all writes up to revision {kept_revision}"));
+        self.log(|| {
+            format!("the guarantees hold again, but writes after revision {kept_revision} may be lost")
+        });
 
         let mut last_kept = 0;
         for call in self.calls.list.iter_mut().filter(|call| !call.is_void) {

@@ -1,13 +1,13 @@
 //! The network between members. Introductions and messages share it, and meet the same faults.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use holdfast_core::base::{Lsn, MemberId};
 use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::PeerMessage;
 
 use super::cluster::Cluster;
+use super::ms;
 use crate::plan::MS;
 use crate::record::DeliveryResult;
 
@@ -34,10 +34,12 @@ pub struct Network {
     pub sent: Sent,
     /// When the last packet of each sender arrives at each receiver, apart from late ones.
     arrivals_ns: BTreeMap<(usize, usize), u64>,
+    /// The faults that the story has last told.
+    told_faults: Vec<String>,
 }
 
 /// The chances that a packet is lost, that later ones overtake it, and that it also arrives a second time.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Disorder {
     pub loss: f64,
     pub lateness: f64,
@@ -119,14 +121,25 @@ impl Network {
     pub(super) fn is_broken(&self, one: usize, other: usize) -> bool {
         self.broken.contains(&one) || self.broken.contains(&other)
     }
-}
 
-/// Its faults.
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Network { silenced, severed, cut_off, broken, distant, disorder, .. } = self;
-        write!(f, "silenced {silenced:?}, severed {severed:?}, cut off {cut_off:?}, broken {broken:?}, ")?;
-        write!(f, "distant {distant:?}, and {disorder:?}")
+    /// Each in a few words.
+    fn faults(&self) -> Vec<String> {
+        let mut faults: Vec<String> = self.silenced.iter().map(|m| format!("m{m} reaches nobody")).collect();
+        let links = self.severed.iter().filter(|[one, other]| one != other);
+        faults.extend(links.map(|[one, other]| format!("m{one} and m{other} do not reach each other")));
+        if !self.cut_off.is_empty() {
+            let names: Vec<String> = self.cut_off.iter().map(|m| format!("m{m}")).collect();
+            faults.push(format!("a partition cuts off {}", names.join(" and ")));
+        }
+        faults.extend(self.broken.iter().map(|m| format!("the connections of m{m} are broken")));
+        faults
+            .extend(self.distant.map(|(m, delay_ns)| format!("packets of m{m} take {} more", ms(delay_ns))));
+
+        let Disorder { loss, lateness, repetition, .. } = self.disorder;
+        let chances = [(loss, "lost"), (lateness, "late"), (repetition, "repeated")];
+        let chances = chances.into_iter().filter(|(chance, _)| *chance > 0.0);
+        faults.extend(chances.map(|(chance, fate)| format!("{:.0} % of packets are {fate}", 100.0 * chance)));
+        faults
     }
 }
 
@@ -142,9 +155,23 @@ impl Sent {
 }
 
 impl Cluster {
+    /// Tells how a script has changed the network, before time passes.
+    pub(super) fn tell_network(&mut self) {
+        let faults = self.network.faults();
+        if faults == self.network.told_faults {
+            return;
+        }
+
+        if faults.is_empty() {
+            self.log(|| "the network heals".to_owned());
+        } else {
+            self.log(|| format!("the network: {}", faults.join("; ")));
+        }
+        self.network.told_faults = faults;
+    }
+
     /// Ends all faults of the network. Packets that are on their way still arrive.
     pub fn heal(&mut self) {
-        self.log(|| "the network heals".to_owned());
         self.network.silenced.clear();
         self.network.severed.clear();
         self.network.cut_off.clear();

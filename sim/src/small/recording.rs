@@ -150,8 +150,19 @@ impl Cluster {
         self.trace(|| format!("m{m}: {note:?}"));
         self.record(|recording, at| {
             let name = |id| self.number_of(id).map_or(format!("{id:x}"), |m| format!("m{m}"));
-            if let Some(text) = describe::note(&format!("m{m}"), note, name) {
-                recording.add_note(at, Some(m), Class::Node, text);
+            let text = match note {
+                Note::Doubting(why) => Some(format!("m{m} is in doubt: {why}")),
+                Note::DoubtEnded { .. } => Some(format!("m{m} is no longer in doubt")),
+                Note::LogRepaired => Some(format!("m{m} has repaired its log")),
+                _ => describe::note(&format!("m{m}"), note, name),
+            };
+            if let Some(text) = text {
+                recording.add_note(
+                    at,
+                    Some(m),
+                    if is_told(note) { Class::Script } else { Class::Node },
+                    text,
+                );
             }
         });
     }
@@ -253,4 +264,18 @@ impl Cluster {
     fn number_of(&self, id: MemberId) -> Option<usize> {
         (0..self.members.len()).find(|m| self.id(*m) == id)
     }
+}
+
+/// Whether the story has this report, which is what some world is about.
+fn is_told(note: &Note) -> bool {
+    matches!(
+        note,
+        Note::Alarm { .. }
+            | Note::AutoCompaction { .. }
+            | Note::DataDiffers { .. }
+            | Note::Doubting(_)
+            | Note::DoubtEnded { .. }
+            | Note::LogRepaired
+            | Note::Removed
+    )
 }

@@ -218,6 +218,7 @@ impl Cluster {
             self.compare_state(*m, applied)
         })?;
 
+        self.log(|| "the last check: all data must survive a power failure".to_owned());
         running.iter().for_each(|m| self.lose_power(*m));
         running.iter().try_for_each(|m| self.start(*m))?;
         self.catch_up()?;

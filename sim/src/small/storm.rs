@@ -147,7 +147,6 @@ impl Storm<'_> {
                 network.disorder = Disorder { loss, lateness, repetition, delay_ns_max: duration_ns };
             }
         }
-        self.cluster.log(|| format!("the network has {}", self.cluster.network));
     }
 
     /// The members have measured that round trips take so much longer than usual.
@@ -159,17 +158,25 @@ impl Storm<'_> {
     }
 
     fn strike_disk(&mut self, m: usize, duration_ns: u64) {
+        const FAULTS: [&str; 5] = [
+            "writes checkpoints slowly",
+            "fails the next step of a checkpoint",
+            "writes the ledger slowly",
+            "writes the log slowly",
+            "writes the log slowly",
+        ];
         let Cluster { members, rng, .. } = self.cluster;
         let member = &mut members[m];
 
         // A write takes at least half of its longest time.
-        match rng.below(5) {
+        let kind = rng.below(FAULTS.len() as u64) as usize;
+        match kind {
             0 => member.step_ns = duration_ns,
             1 => member.failing_step_count = 1,
             2 => member.ledger_ns = Some(2 * duration_ns),
             _ => member.flush_ns = 2 * duration_ns,
         }
-        self.cluster.log(|| format!("the disk of m{m} is slow, or fails a checkpoint"));
+        self.cluster.log(|| format!("the disk of m{m} {}", FAULTS[kind]));
     }
 
     fn strike_clock(&mut self, m: usize) {
@@ -184,7 +191,8 @@ impl Storm<'_> {
         };
 
         members[m].clock_ahead_ms = ahead_ms;
-        self.cluster.log(|| format!("the clock of m{m} is {ahead_ms} ms ahead"));
+        let direction = if ahead_ms < 0 { "behind" } else { "ahead" };
+        self.cluster.log(|| format!("the clock of m{m} is {} ms {direction}", ahead_ms.abs()));
     }
 
     fn strike_with_client(&mut self, m: usize) {

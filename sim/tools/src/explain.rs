@@ -79,8 +79,9 @@ impl Subject<'_> {
             Window { from: None, to: None } => picture::default_span_ns(self.output, &answer),
             _ => all[range.start].at.at_ns..all[range.end - 1].at.at_ns,
         };
+        let moment_ns = answer.moment_ns(self.output).min(drawn_ns.end).max(drawn_ns.start);
         let picture = picture::picture(self.output, &answer, drawn_ns);
-        let moments = moments::write(self.output, &picture, answer.moment_ns(self.output));
+        let moments = moments::write(self.output, &picture, moment_ns);
         let run = Tables::new(self, record).write(&all, range);
 
         let mut failure = match self.failure {

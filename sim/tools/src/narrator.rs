@@ -244,7 +244,11 @@ impl<'a> Narrator<'a> {
                 self.states[m] = None;
                 self.add(Topic::Crash, text);
             }
-            (Class::Start, Some(m)) if self.is_during_faults(self.now) => self.start(m, text),
+            (Class::Start, Some(m))
+                if self.is_during_faults(self.now) || self.output.small_world.is_some() =>
+            {
+                self.start(m, text);
+            }
             (Class::Disk, Some(m)) if self.is_during_faults(self.now) => self.disk_fault(m, text),
             _ if text.contains("overwrites its log") || text.contains("installs the snapshot") => {
                 self.add(Topic::Cluster, text);
@@ -445,8 +449,10 @@ impl<'a> Narrator<'a> {
     fn final_state(&mut self) {
         let ops: Vec<&Op> = self.history.ops.iter().filter(|op| !self.is_during_faults(op.call)).collect();
         let answered = ops.iter().filter(|op| op.response.is_some()).count();
-        let text = format!("{answered} of {} final requests are answered, on every member", ops.len());
-        self.add(Topic::Cluster, text);
+        if !ops.is_empty() {
+            let text = format!("{answered} of {} final requests are answered, on every member", ops.len());
+            self.add(Topic::Cluster, text);
+        }
         let at = |state: &MemberState| (state.applied, state.revision, state.term);
         let states: Vec<_> = self.states.iter().flatten().map(|state| at(state)).collect();
         if let Some(((applied, revision, term), rest)) = states.split_first()

@@ -69,13 +69,29 @@ fn each_small_world_has_a_story_and_a_page_of_the_same_run() {
         let hashes = [result, job.run()].map(|result| result.expect("all checks pass").trace_hash);
         assert_eq!(hashes[0], hashes[1], "{world:?}");
 
-        let story = story::with_times(&output, &story::lines(&output));
+        let story = story::describe_run(&output);
         assert!(story.iter().any(|line| line.contains(" leads in term ")), "{world:?}: {story:#?}");
+        assert!(story.iter().all(|line| line.len() < 1000), "{world:?}: {story:#?}");
 
         let subject =
             Subject { about: job.arguments(), failure: None, output: &output, replay: String::new() };
         let page = subject.page(Window::default()).expect("the run was recorded");
         assert!(!rows(&run_of(&page.html), "notes").is_empty(), "{world:?}");
+    }
+}
+
+#[test]
+fn story_of_a_small_world_tells_the_faults_of_its_script() {
+    let story_of = |world, seed| story::describe_run(&Job::Small(world, seed).run_recorded().1).join("\n");
+
+    assert!(story_of(SmallWorld::Forks, 2).contains("gets an older copy of its directory"));
+    assert!(story_of(SmallWorld::Quotas, 1).contains("the alarm NOSPACE"));
+    for seed in 0..10 {
+        let story = story_of(SmallWorld::Outages, seed);
+        assert!(
+            story.matches("the network: ").count() >= story.matches("the network heals").count(),
+            "{story}"
+        );
     }
 }
 

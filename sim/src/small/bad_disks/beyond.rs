@@ -15,27 +15,30 @@ use crate::small::{Outcome, require};
 /// After so many, a member with a short log no longer sees where another one parts from it.
 const MANY_WRITES: u64 = 80;
 
+const OLDER_COPY: &str = "an older copy of its directory";
+
 type Course = fn(&mut Site<'_>) -> Outcome;
 
-/// Each with its weight and its number of voters. In the heavy ones, few runs reach the moment that matters.
-const COURSES: [(u32, usize, Course); 12] = [
-    (4, 3, forget_an_election),
-    (1, 3, found_again_without_the_survivor),
-    (1, 3, serve_alone_unnoticed),
-    (4, 5, meet_a_stranger_without_a_ledger),
-    (1, 3, return_with_an_abandoned_fork),
-    (4, 3, return_to_copies_from_before_the_growth),
-    (1, 3, return_to_a_copy_that_does_not_list_the_leader),
-    (1, 3, return_to_an_early_copy_beside_a_replay),
-    (1, 3, return_with_a_fork_that_one_voter_sees),
-    (1, 3, run_a_copy_with_the_same_urls),
-    (1, 3, lose_all_evidence_beside_a_stranger),
-    (2, 3, crash_while_catching_up),
+/// Each with its weight, its number of voters and its name. In the heavy ones, few runs reach the moment that matters.
+const COURSES: [(u32, usize, &str, Course); 12] = [
+    (4, 3, "forget an election", forget_an_election),
+    (1, 3, "found again without the survivor", found_again_without_the_survivor),
+    (1, 3, "serve alone unnoticed", serve_alone_unnoticed),
+    (4, 5, "meet a stranger without a ledger", meet_a_stranger_without_a_ledger),
+    (1, 3, "return with an abandoned fork", return_with_an_abandoned_fork),
+    (4, 3, "return to copies from before the growth", return_to_copies_from_before_the_growth),
+    (1, 3, "return to a copy that does not list the leader", return_to_a_copy_that_does_not_list_the_leader),
+    (1, 3, "return to an early copy beside a replay", return_to_an_early_copy_beside_a_replay),
+    (1, 3, "return with a fork that one voter sees", return_with_a_fork_that_one_voter_sees),
+    (1, 3, "run a copy with the same urls", run_a_copy_with_the_same_urls),
+    (1, 3, "lose all evidence beside a stranger", lose_all_evidence_beside_a_stranger),
+    (2, 3, "crash while catching up", crash_while_catching_up),
 ];
 
 /// These courses leave members of several histories behind, so no storm can follow, and no rest.
 pub fn run(cluster: &mut Cluster) -> Outcome {
-    let (_, size, course) = COURSES[cluster.rng.weighted(&COURSES.map(|(weight, ..)| weight))];
+    let (_, size, name, course) = COURSES[cluster.rng.weighted(&COURSES.map(|(weight, ..)| weight))];
+    cluster.log(|| format!("the course is: {name}"));
     course(&mut Site::new(cluster, size))?;
     cluster.audit()
 }
@@ -54,7 +57,7 @@ fn forget_an_election(site: &mut Site<'_>) -> Outcome {
     write(site, 3)?;
     site.cluster.lose_power(forgetful);
     site.cluster.lose_power(intact);
-    site.cluster.members[forgetful].disk = copy;
+    site.exchange_directory(forgetful, copy, OLDER_COPY);
 
     site.cluster.give_up_history()?;
     site.cluster.continue_history(0);
@@ -141,8 +144,8 @@ fn meet_a_stranger_without_a_ledger(site: &mut Site<'_>) -> Outcome {
 
     [forgetful, stranger].into_iter().for_each(|m| site.cluster.mark_bad(m));
     site.cluster.members[forgetful].disk.remove(ledger::FILE).expect("it has met others");
-    site.cluster.members[stranger].disk =
-        directory_of_other_cluster(site.cluster.rng.next(), 5, stranger, false)?;
+    let foreign = directory_of_other_cluster(site.cluster.rng.next(), 5, stranger, false)?;
+    site.exchange_directory(stranger, foreign, "the directory of an earlier cluster");
     site.cluster.network.cut_off.clear();
     site.start_all(0..3)?;
     site.pass(20 * SECOND)?;
@@ -214,7 +217,7 @@ fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
     (0..5).for_each(|m| site.cluster.lose_power(m));
     site.give_up_guarantee()?;
     for (m, copy) in copies.into_iter().enumerate() {
-        site.cluster.members[m].disk = copy;
+        site.exchange_directory(m, copy, OLDER_COPY);
         site.start(m)?;
     }
     let delay = *site.cluster.rng.pick(&[SECOND, 10 * SECOND]);
@@ -241,7 +244,7 @@ fn return_to_a_copy_that_does_not_list_the_leader(site: &mut Site<'_>) -> Outcom
 
     site.cluster.lose_power(0);
     site.cluster.mark_bad(0);
-    site.cluster.members[0].disk = copy;
+    site.exchange_directory(0, copy, OLDER_COPY);
 
     // It meets the leader before any other member can tell it of its loss.
     site.cluster.network.cut_off.extend([0, newcomer]);
@@ -277,7 +280,7 @@ fn return_to_an_early_copy_beside_a_replay(site: &mut Site<'_>) -> Outcome {
 
     site.machines().for_each(|m| site.cluster.lose_power(m));
     site.cluster.mark_bad(copied);
-    site.cluster.members[copied].disk = copy;
+    site.exchange_directory(copied, copy, OLDER_COPY);
     site.cluster.members[replaying].setup.config.limits.work_max = 1;
     site.cluster.members[replaying].turn_ns = 20 * MS;
     site.start_all([replaying, copied])?;
@@ -300,13 +303,13 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
     site.give_up_guarantee()?;
     let original = site.cluster.members[forgetful].disk.clone();
     for (m, copy) in [forked, forgetful].into_iter().zip(copies) {
-        site.cluster.members[m].disk = copy;
+        site.exchange_directory(m, copy, OLDER_COPY);
         site.start(m)?;
     }
     write(site, 3)?;
 
     site.machines().for_each(|m| site.cluster.lose_power(m));
-    site.cluster.members[forgetful].disk = original;
+    site.exchange_directory(forgetful, original, "its own directory back");
     site.start_all([forgetful, witness])?;
     write(site, 1)?;
 

@@ -75,7 +75,7 @@ impl Combination {
 
     fn play(&self, site: &mut Site<'_>) -> Outcome<Help> {
         let size = self.volumes.len();
-        site.log(|| format!("{self}"));
+        site.log(|| format!("the volumes, from m0 on, are {self}"));
         self.found_cluster(site)?;
 
         let held = return_with_volumes(site, self)?;

@@ -83,8 +83,26 @@ impl Mishap {
         matches!(self, BitInLastAppend | NoiseInLastAppend | LastAppendLost | BlockDamaged | FileLost)
     }
 
+    fn in_words(self) -> &'static str {
+        match self {
+            Mishap::Gone => "never returns",
+            Mishap::BitInLastAppend => "has a flipped bit in its last append",
+            Mishap::NoiseInLastAppend => "has noise in its last append",
+            Mishap::LastAppendLost => "loses its last append",
+            Mishap::BlockDamaged => "has a damaged block",
+            Mishap::FileLost => "loses a file",
+            Mishap::Empty => "gets an empty directory",
+            Mishap::OlderCopy => "gets an older copy of its directory",
+            Mishap::EarlyCopy => "gets a copy from before the cluster has grown",
+            Mishap::OtherMember => "gets the directory of another member",
+            Mishap::OtherCluster => "gets the directory of an earlier cluster",
+            Mishap::Restored => "is restored from a backup",
+            Mishap::Forced => "starts with --force-new-cluster",
+        }
+    }
+
     pub(super) fn strike(self, site: &mut Site<'_>, m: usize, copies: &Copies) -> Outcome {
-        site.log(|| format!("m{m}: {self:?}"));
+        site.log(|| format!("m{m} {}", self.in_words()));
         site.cluster.mark_bad(m);
         let size = site.size;
         let Cluster { rng, members, .. } = site.cluster;

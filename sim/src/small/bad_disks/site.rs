@@ -142,6 +142,12 @@ impl Site<'_> {
         setup.is_forced = false;
     }
 
+    /// `what` describes the new one.
+    pub fn exchange_directory(&mut self, m: usize, disk: SimDisk, what: &str) {
+        self.log(|| format!("m{m} gets {what}"));
+        self.cluster.members[m].disk = disk;
+    }
+
     pub fn empty_disk(&mut self, m: usize) {
         self.cluster.members[m].disk = SimDisk::new(self.cluster.rng.next(), DiskFaults::default());
     }

@@ -47,8 +47,9 @@ impl Explain {
             replay: format!("{program} replay {arguments}", program = program()),
         };
         let path = self.output.clone();
-        let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/explain.html")));
-        let is_picture = path.extension().is_some_and(|kind| kind == "svg");
+        let name = output.small_world.map_or("explain", |world| world.name());
+        let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/{name}.html")));
+        let is_picture = path.extension().is_some_and(|kind| kind.eq_ignore_ascii_case("svg"));
         let written = subject.page(Window { from: self.from, to: self.to }).and_then(|page| {
             write(&path, if is_picture { &page.picture } else { &page.html })
                 .map_err(|error| format!("{}: {error}", path.display()))?;
