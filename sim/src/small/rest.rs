@@ -30,6 +30,7 @@ impl Cluster {
         self.catch_up()?;
         self.read_everything()?;
         self.audit()?;
+        self.await_same_entry()?;
         self.check_times()?;
 
         (0..self.watchers.len()).for_each(|number| self.close_watcher(number));
@@ -78,6 +79,18 @@ impl Cluster {
                 self.node(m).watch_counts().2
             );
         }
+        Ok(())
+    }
+
+    /// A leader goes on without clients, for example with an automatic compaction.
+    fn await_same_entry(&mut self) -> Outcome {
+        let have_same_entry = |cluster: &Cluster| {
+            let applied: Vec<u64> = cluster.running().map(|m| cluster.node(m).gauges().applied).collect();
+            applied.iter().all(|index| *index == applied[0])
+        };
+        let has_happened = self.pass_until(RECOVERY_NS, have_same_entry)?;
+
+        require!("no_progress", "small-same-entry", has_happened, "the members are never at the same entry");
         Ok(())
     }
 
