@@ -115,3 +115,9 @@ fn snapshot_whose_chunks_overtake_each_other_lets_no_read_time_out() {
     let (result, _) = run_plan(draw(0xc8bb_25ee_7a57_06ad, Profile::NoFaults, Some(3)), false);
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }
+
+#[test]
+fn empty_member_recovers_beside_a_witness_that_restarts() {
+    let (result, _) = run_plan(draw(0xa376_6d6b_5beb_6121, Profile::SlowDisk, Some(7)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}

@@ -1,6 +1,7 @@
 //! Checks that members notice damaged checkpoints and lost disks.
 
 use holdfast_core::base::LogIndex;
+use holdfast_core::internal::command::Command;
 use holdfast_core::introduction::Objection;
 use holdfast_core::storage::checkpoint::files::checkpoint_file;
 use holdfast_core::storage::recover::Found;
@@ -61,6 +62,14 @@ impl Checks {
         run.is_some_and(|run| *run < machines[m].directory.runs_before_wipe)
     }
 
+    /// Whether `m` is recovering, and was accepted for long enough that `witness` has logged a proposal of its new run.
+    fn knows_recovering_run(&self, machines: &Machines, witness: usize, m: usize) -> bool {
+        let node = &machines[m].process.as_ref().expect("it is running").node;
+        let entries = self.logs[witness].entries.iter();
+        let mut ids = entries.filter_map(|entry| Some(Command::decode(entry.data.clone()).ok()?.header.id));
+        node.is_in_doubt() && ids.any(|id| id.member == node.id() && id.epoch == node.epoch())
+    }
+
     /// Checks the result of an introduction of `from` to `to`: a witness refuses a wiped member, and no other one is
     /// refused.
     pub fn observe_meeting(
@@ -72,7 +81,11 @@ impl Checks {
     ) {
         let may_have_lost = |m: usize| self.wiped_logs.contains_key(&m);
         match verdict {
-            Ok(()) if self.knows_lost_run(machines, to, from) && self.statuses[from].applied == 0 => {
+            Ok(())
+                if self.knows_lost_run(machines, to, from)
+                    && self.statuses[from].applied == 0
+                    && !self.knows_recovering_run(machines, to, from) =>
+            {
                 let what = format!(
                     "{to} accepts {from}, which has lost a run that it knows",
                     to = env.plan.names.of(to),
