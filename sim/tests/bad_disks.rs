@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use holdfast_report::{Group, or_skip, show};
 use holdfast_sim::plan::Profile;
 use holdfast_sim::rng::{derive, parse_seed};
-use holdfast_sim::run::{draw, run_plan};
-use holdfast_sim::small::Transcript;
+use holdfast_sim::run::{draw, run_plan, run_small};
 use holdfast_sim::small::bad_disks::{self, Combination, Help, Mishap, Volume};
+use holdfast_sim::small::{SmallWorld, Transcript};
 use holdfast_sim::threads::{map, processor_count};
 
 /// `cargo test` has at least so many seeds with bad disks.
@@ -92,5 +92,14 @@ fn forced_member_is_not_outvoted_by_strangers() {
     for seed in 0..70 {
         let outcome = combination.run(seed, &Transcript::new(false));
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
+    }
+}
+
+/// Each finds a planted bug that needs some hundred seeds of its world. A changed script needs new ones.
+#[test]
+fn seeds_of_rare_bugs_pass() {
+    for (bug, seed) in [("H41", 0x063b_4c39_f2ab_fa6d), ("H42", 0x26d7_28bf_a9f3_8728)] {
+        let (result, _) = run_small(SmallWorld::Forks, seed, false);
+        result.unwrap_or_else(|failure| panic!("the seed of {bug}: {failure}"));
     }
 }

@@ -155,6 +155,8 @@ fn kill_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     cluster.kill(roles.leader);
     let outage_ns = failover_ns(cluster);
     cluster.pass(outage_ns)?;
+    let has_leader = cluster.leader().is_some();
+    require!("no_progress", "outage-election-in-time", has_leader, "nobody leads after {}", ms(outage_ns));
 
     cluster.start(roles.leader)?;
     Ok(Cost { outage_ns, election_count: 1, snapshot_count: 0, victim: Some(roles.leader) })
