@@ -42,7 +42,7 @@ pub fn start(member: &Path, slow: Duration, owner: JournalOwner) -> io::Result<(
     let path = member.join(DIR);
     let writer = JournalWriter::new(entries, slow);
 
-    let queues = Queues { entry_queue, requests, unstored_moment: None };
+    let queues = Queues { entry_queue, requests, unstored_moment: None, next_request: None };
     worker::start("journal", move || run(path, queues))?;
     Ok((writer, Journal::new(sender, owner)))
 }
@@ -53,6 +53,8 @@ struct Queues {
     requests: mpsc::Receiver<JournalRequest>,
     /// After an error, it is tried again first. Otherwise an earlier revision would be reported for its time.
     unstored_moment: Option<JournalEntry>,
+    /// It has been received, and waits for the entries that were written before it.
+    next_request: Option<JournalRequest>,
 }
 
 impl Queues {
@@ -61,10 +63,18 @@ impl Queues {
         if let Some(moment) = self.unstored_moment.take() {
             return Some(Work::Entry(moment));
         }
-        tokio::select! {
-            biased;
-            entry = self.entry_queue.recv() => entry.map(Work::Entry),
-            Some(request) = self.requests.recv() => Some(Work::Request(request)),
+        if self.next_request.is_none() {
+            tokio::select! {
+                biased;
+                entry = self.entry_queue.recv() => return entry.map(Work::Entry),
+                Some(request) = self.requests.recv() => self.next_request = Some(request),
+            }
+        }
+
+        // An entry and a later request may both have arrived between the looks at the two queues.
+        match self.entry_queue.try_recv() {
+            Ok(entry) => Some(Work::Entry(entry)),
+            Err(_) => self.next_request.take().map(Work::Request),
         }
     }
 }
@@ -134,7 +144,8 @@ fn check_free_space(directory: &Path) -> io::Result<()> {
 }
 
 /// Waits without a database, unless the core loop ends. Queries fail meanwhile.
-async fn pause(Queues { entry_queue, requests, .. }: &mut Queues) {
+async fn pause(Queues { entry_queue, requests, next_request, .. }: &mut Queues) {
+    *next_request = None;
     for _ in 0..PAUSE_SECONDS {
         if entry_queue.is_closed() {
             return;
