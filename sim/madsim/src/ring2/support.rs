@@ -32,6 +32,9 @@ const TABLES: [(&str, &str); 6] = [
     ("slow", "ring 2 cannot slow down single links"),
 ];
 
+/// The connections of ring 2 are like that anyway.
+const ORDERED_NETWORK: &str = "network = { keeps_order = true }";
+
 /// File with the list of `describe_all`, relative to the root of the workspace.
 pub const PUBLISHED: &str = "scenarios/ring2.tsv";
 
@@ -52,7 +55,7 @@ pub fn describe_all(scenarios: &[Scenario]) -> String {
 
 /// Checks whether ring 2 can run a scenario. Errors: the first thing that it does not support.
 pub fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Unsupported> {
-    for (at, line) in scenario.text().lines().enumerate() {
+    for (at, line) in scenario.text().lines().enumerate().filter(|(_, line)| *line != ORDERED_NETWORK) {
         let key = line.trim_start_matches('[').split([' ', '=', ']']).next().unwrap_or_default();
         if let Some((_, reason)) = TABLES.iter().find(|(table, _)| *table == key) {
             return Err(Unsupported { line: at as u32 + 1, what: format!("`{key}`: {reason}") });
