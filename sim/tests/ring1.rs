@@ -121,3 +121,9 @@ fn empty_member_recovers_beside_a_witness_that_restarts() {
     let (result, _) = run_plan(draw(0xa376_6d6b_5beb_6121, Profile::SlowDisk, Some(7)), false);
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }
+
+#[test]
+fn late_introduction_of_an_ended_run_stops_no_member() {
+    let (result, _) = run_plan(draw(0xccda_5371_c154_39b9, Profile::Membership, Some(1)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
