@@ -58,6 +58,17 @@ pub struct Introduction {
     pub(crate) fingerprints: Vec<(Position, u64)>,
     /// The first runs of the members that it has seen.
     pub(crate) first_runs: Vec<(MemberId, u64)>,
+    /// `None`: the sender runs 0.1.0.
+    pub(crate) exchange: Option<Exchange>,
+}
+
+/// The place of an introduction among the others: see `trust::hearings`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Exchange {
+    /// How many introductions this run of the sender has received.
+    pub number: u64,
+    /// The runs of the receiver that it has heard lately, each with the number of its last introduction.
+    pub echoes: Vec<(u64, u64)>,
 }
 
 /// The runs of a member, by their epochs.

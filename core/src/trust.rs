@@ -8,10 +8,12 @@
 //! - A member that may have lost the end of its log, or is an older copy, recovers from the others (`doubt`).
 //! - A member that knows no other voter first waits for objections (`lone_start`).
 //! - Of two processes with one id, one stops (`processes`).
+//! - The late introductions of a process that has ended stop nobody (`hearings`).
 //! - Only a member's own history lets it set its data aside (`removal`).
 //! - A member that waits names the cheapest step that would end the wait (`way_out`).
 
 mod doubt;
+mod hearings;
 mod introducing;
 mod ledger_file;
 mod log_comparison;
@@ -38,6 +40,7 @@ use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
 use crate::wal::frame::boot_record_of;
 use crate::wal::seal::Tail;
 use doubt::Recovery;
+use hearings::Hearings;
 use ledger_file::LedgerFile;
 use log_comparison::Fingerprints;
 pub use lone_start::MajorityRuns;
@@ -70,8 +73,7 @@ pub(crate) struct Trust {
     has_explained: bool,
     peers: BTreeMap<MemberId, Peer>,
     refusals: BTreeMap<MemberId, Refusal>,
-    /// By member: the last run that was heard although the log has a later one, and the tick at which that began.
-    overtaken_runs: BTreeMap<MemberId, (u64, u64)>,
+    hearings: Hearings,
     /// The revision at which this run began to serve clients.
     first_revision: Option<i64>,
     /// The last run that has served clients from this data before this one, or 0.
@@ -144,7 +146,7 @@ impl Trust {
             has_explained: false,
             peers: BTreeMap::new(),
             refusals: BTreeMap::new(),
-            overtaken_runs: BTreeMap::new(),
+            hearings: Hearings::default(),
             first_revision: None,
             newest: None,
             fingerprints,
@@ -247,8 +249,11 @@ impl Trust {
 
     /// The first rule that fits applies. The member is absent from Raft unless its recovery says otherwise.
     fn decide(&mut self, own: Own<'_>, connected: &[MemberId], review: &mut Review) -> Verdict {
-        if let Some(grounds) = self.grounds_of_duplicate(own).or_else(|| self.grounds_of_refusals(own)) {
+        if let Some(grounds) = self.grounds_of_duplicate(own) {
             return Verdict::Stop(grounds);
+        }
+        if let Some(verdict) = self.verdict_of_refusals(own) {
+            return verdict;
         }
         if self.awaits_objections() {
             return self.grounds_of_claim(own).map_or_else(Verdict::default, Verdict::Wait);

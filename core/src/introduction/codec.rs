@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Introduction, Recollection, Runs};
+use super::{Exchange, Introduction, Recollection, Runs};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::encoded::Encoded;
@@ -61,6 +61,13 @@ impl Introduction {
         }
         e.u64(duplicate_run).bool(self.may_skip_runs).bool(self.has_moved);
         encode_position(e.bool(self.fork.is_some()), self.fork.unwrap_or_default());
+
+        if let Some(Exchange { number, echoes }) = &self.exchange {
+            e.u64(*number).list_len(echoes.len());
+            for (run, number) in echoes {
+                e.u64(*run).u64(*number);
+            }
+        }
         buffer.freeze()
     }
 
@@ -109,6 +116,12 @@ impl Introduction {
         introduction.has_moved = d.bool()?;
         let has_fork = d.bool()?;
         introduction.fork = has_fork.then_some(decode_position(d)?);
+
+        if !d.0.is_empty() {
+            let number = d.u64()?;
+            let echoes = decode_list(d, |d| Ok((d.u64()?, d.u64()?)))?;
+            introduction.exchange = Some(Exchange { number, echoes });
+        }
         Ok(introduction)
     }
 }

@@ -152,7 +152,7 @@ impl Trust {
     }
 
     fn has_met(&self, member: MemberId) -> bool {
-        self.peers.get(&member).is_some_and(|peer| !peer.processes.may_be_only_a_copy(self.hearing()))
+        self.peers.get(&member).is_some_and(|peer| !peer.processes.may_be_only_a_copy(self.now()))
     }
 
     fn has_head_start(&self, peer: &Peer) -> bool {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Own, Peer, Processes, Refusal, Trust};
+use super::hearings::Hearing;
+use super::{Own, Peer, Processes, Trust};
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Sighting};
@@ -44,6 +45,7 @@ impl Trust {
             samples: own.samples(),
             fingerprints: self.fingerprints.describe(own),
             first_runs: self.ledger.current.first_runs(),
+            exchange: Some(self.hearings.exchange_with(to)),
         }
     }
 
@@ -115,15 +117,18 @@ impl Trust {
     pub fn on_introduced(&mut self, own: Own<'_>, other: Introduction) -> Option<LogIndex> {
         let from = other.from;
         let is_member = own.state.members.get(from).is_some();
-        let is_kept = self.peers.contains_key(&from) || self.refusals.contains_key(&from);
-        let is_full = self.peers.len() + self.refusals.len() >= UNKNOWN_MEMBERS_MAX;
+        let is_kept = self.peers.contains_key(&from) || self.hearings.contains(from);
+        let is_full = self.peers.len().max(self.hearings.member_count()) >= UNKNOWN_MEMBERS_MAX;
         if !self.is_enabled || from == self.settings.id || (is_full && !is_member && !is_kept) {
             return None;
         }
 
         self.has_news = true;
-        if let Err(objection) = self.judge(own, &other) {
-            self.on_refused(own, Refusal { objection, introduction: other, tick: self.ticks });
+        let judgement = self.judge(own, &other);
+        let own_run = self.public_epoch(self.settings.run);
+        let hearing = self.hearings.on_heard(&other, judgement.is_err(), own_run, self.now());
+        if let Err(objection) = judgement {
+            self.on_refused(own, other, objection, hearing);
             return None;
         }
         self.refusals.remove(&from);
@@ -140,26 +145,26 @@ impl Trust {
         let has_forgotten =
             other.is_warned && other.doubt.is_some() && other.last < mine.of_receiver.acknowledged;
         let kept = (is_member && has_forgotten).then_some(other.committed.index);
-        self.accept(&mine, other);
+        self.accept(&mine, other, hearing);
         kept
     }
 
-    fn accept(&mut self, mine: &Introduction, other: Introduction) {
-        let hearing = self.hearing();
+    fn accept(&mut self, mine: &Introduction, other: Introduction, hearing: Hearing) {
+        let now = self.now();
         let peer = self.peers.entry(other.from).or_insert_with(|| Peer {
             latest: other.clone(),
-            latest_tick: hearing.tick,
+            latest_tick: now.tick,
             was_led_at_first: other.has_leader,
             is_provisional: true,
             processes: Processes::default(),
         });
-        peer.processes.on_heard(&other, hearing);
+        peer.processes.on_heard(&other, hearing, now);
 
         // A copy at another address does not speak for a member that runs at its own.
         if !other.has_moved || !peer.processes.has_unmoved() {
             peer.is_provisional = mine.history.and(other.history).is_none();
             peer.latest = other;
-            peer.latest_tick = hearing.tick;
+            peer.latest_tick = now.tick;
         }
     }
 

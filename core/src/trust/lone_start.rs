@@ -63,7 +63,7 @@ impl Trust {
         let has_same_history = self.history(own).is_none_or(|history| other.history == Some(history));
         if self.awaits_objections() && has_same_history && self.is_overtaken_by(own, &other) {
             let objection = Objection::Outdated(self.settings.id);
-            let refusal = Refusal { objection, introduction: other, tick: self.ticks };
+            let refusal = Refusal { objection, introduction: other, tick: self.ticks, may_be_late: false };
             self.refusals.insert(refusal.introduction.from, refusal);
             self.has_news = true;
         }

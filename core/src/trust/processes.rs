@@ -3,15 +3,15 @@
 //! The first introduction of a copy looks like a restart of its original. The difference is that the original goes on.
 //! So any member that keeps hearing both names the one with the weaker claim, and that one stops.
 
+use super::hearings::Hearing;
 use super::{Own, PRESENCE_NS, Trust};
 use crate::base::{MemberId, Term};
 use crate::introduction::Introduction;
 use crate::raft::Position;
 use crate::verdict::{Grounds, Reason, Remedy};
 
-/// Introductions that arrive within this time count as one. The last ones of a process that has ended may arrive late,
-/// but then all at once.
-const BURST_NS: u64 = 500_000_000;
+/// Introductions of 0.1.0 that arrive within this time count as one.
+const PAUSE_NS: u64 = 500_000_000;
 
 /// Limit for the runs of one member that are compared.
 const PROCESSES_MAX: usize = 4;
@@ -28,10 +28,12 @@ struct Process {
     /// Its term and the end of its log in its first introduction.
     first_term: Term,
     first_last: Position,
-    /// The ticks of its first introduction, and of its last two. `None`: it has been heard only once.
+    /// The ticks of its first introduction, and of its last.
     first_tick: u64,
-    previous_tick: Option<u64>,
     last_tick: u64,
+    /// By the count of `Hearings`: when it was first heard, and when it was last known to be alive.
+    heard_at: u64,
+    alive_at: u64,
 }
 
 /// When this member met a run of another one, and what that run had then.
@@ -42,28 +44,26 @@ pub(super) struct FirstMeeting {
     pub last: Position,
 }
 
-/// The time of an introduction, and the two spans that judge it, in ticks.
+/// The time, and the two spans that judge an introduction, in ticks.
 #[derive(Clone, Copy)]
-pub(super) struct Hearing {
+pub(super) struct Now {
     pub tick: u64,
-    pub burst_ticks: u64,
+    pub pause_ticks: u64,
     pub presence_ticks: u64,
 }
 
 impl Processes {
-    pub fn on_heard(&mut self, other: &Introduction, hearing: Hearing) {
-        let Hearing { tick, burst_ticks, .. } = hearing;
+    pub fn on_heard(&mut self, other: &Introduction, hearing: Hearing, now: Now) {
         let run = other.runs.current();
         let is_serving = other.runs.current_has_served();
         // Two starts on equal logs get the same epoch once in 65,536 times.
         let is_sender = |process: &Process| process.run == run && process.has_moved == other.has_moved;
-        self.0.retain(|process| is_sender(process) || process.is_present(hearing));
+        self.0.retain(|process| is_sender(process) || process.is_present(now));
 
         if let Some(process) = self.0.iter_mut().find(|process| is_sender(process)) {
             process.is_serving = is_serving;
-            if tick >= process.last_tick + burst_ticks {
-                process.previous_tick = Some(std::mem::replace(&mut process.last_tick, tick));
-            }
+            process.last_tick = now.tick;
+            process.alive_at = process.alive_at.max(hearing.alive_at);
         } else {
             if self.0.len() == PROCESSES_MAX {
                 self.0.pop();
@@ -74,9 +74,10 @@ impl Processes {
                 is_serving,
                 first_term: other.term,
                 first_last: other.last,
-                first_tick: tick,
-                previous_tick: None,
-                last_tick: tick,
+                first_tick: now.tick,
+                last_tick: now.tick,
+                heard_at: hearing.number,
+                alive_at: hearing.alive_at,
             });
         }
     }
@@ -91,10 +92,8 @@ impl Processes {
     }
 
     /// Whether only a process with other client URLs has appeared, and so recently that its original may still follow.
-    pub fn may_be_only_a_copy(&self, hearing: Hearing) -> bool {
-        self.0
-            .iter()
-            .all(|process| process.has_moved && hearing.tick < process.first_tick + hearing.presence_ticks)
+    pub fn may_be_only_a_copy(&self, now: Now) -> bool {
+        self.0.iter().all(|process| process.has_moved && now.tick < process.first_tick + now.presence_ticks)
     }
 
     pub fn has_unmoved(&self) -> bool {
@@ -104,8 +103,8 @@ impl Processes {
     /// The run that has to stop, if two are alive. All members must choose the same one, so the order in which they
     /// have met them does not count. One that serves clients stays. Between others, that with the member's usual
     /// client URLs does, and then that with the longer log.
-    pub fn duplicate(&self, hearing: Hearing) -> Option<u64> {
-        let present = || self.0.iter().filter(|process| process.is_present(hearing));
+    pub fn duplicate(&self, now: Now) -> Option<u64> {
+        let present = || self.0.iter().filter(|process| process.is_present(now));
         let runs_beside_another = |one: &&Process| present().any(|other| one.overlaps(other));
         let claim = |process: &&Process| (process.is_serving, !process.has_moved, process.run);
 
@@ -114,34 +113,28 @@ impl Processes {
 }
 
 impl Process {
-    fn is_present(&self, hearing: Hearing) -> bool {
-        self.last_tick + hearing.presence_ticks >= hearing.tick
+    fn is_present(&self, now: Now) -> bool {
+        self.last_tick + now.presence_ticks >= now.tick
     }
 
-    /// Whether these are two processes, and each has been heard twice since the other one appeared.
+    /// Whether these are two processes, and each has been alive since the other one appeared.
     fn overlaps(&self, other: &Process) -> bool {
         let are_two = self.run != other.run || self.has_moved != other.has_moved;
-        are_two
-            && self.was_heard_twice_after(other.first_tick)
-            && other.was_heard_twice_after(self.first_tick)
-    }
-
-    fn was_heard_twice_after(&self, tick: u64) -> bool {
-        self.previous_tick.is_some_and(|previous_tick| previous_tick > tick)
+        are_two && self.alive_at >= other.heard_at && other.alive_at >= self.heard_at
     }
 }
 
 impl Trust {
-    pub(super) fn hearing(&self) -> Hearing {
-        Hearing {
+    pub(super) fn now(&self) -> Now {
+        Now {
             tick: self.ticks,
-            burst_ticks: self.ticks_in(BURST_NS),
+            pause_ticks: self.ticks_in(PAUSE_NS),
             presence_ticks: self.ticks_in(PRESENCE_NS),
         }
     }
 
     pub(super) fn duplicate_run(&self, member: MemberId) -> Option<u64> {
-        self.peers.get(&member)?.processes.duplicate(self.hearing())
+        self.peers.get(&member)?.processes.duplicate(self.now())
     }
 
     pub(super) fn grounds_of_duplicate(&self, own: Own<'_>) -> Option<Grounds> {

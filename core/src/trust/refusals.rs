@@ -1,17 +1,17 @@
 //! Decides which side stops when members refuse each other.
 
+use super::hearings::Hearing;
 use super::{Own, Trust};
 use crate::base::MemberId;
 use crate::introduction::{Introduction, Objection};
 use crate::ledger::DoubtCause;
-use crate::verdict::{Grounds, Reason, Refused, Remedy};
+use crate::verdict::{Grounds, NextStep, Reason, Refused, Remedy, Verdict};
 
 /// How long a refusal counts. A member that is refused tries again in less than half of this time.
 const REFUSAL_NS: u64 = 12_000_000_000;
 
-/// The last introductions of a process that has ended arrive within this time of each other, before its connections
-/// time out. A member that is refused tries again only after this time.
-const LAST_WORDS_NS: u64 = 4_000_000_000;
+/// How long a run gets its echo. On a bad network, its next introduction may take much longer than a refusal counts.
+const HEARING_NS: u64 = 300_000_000_000;
 
 /// Election timeouts without a leader after which a member gives way to a forced cluster.
 const LEADERLESS_ELECTIONS: u64 = 5;
@@ -21,6 +21,15 @@ pub(super) struct Refusal {
     pub objection: Objection,
     pub introduction: Introduction,
     pub tick: u64,
+    /// Whether its sender may have ended. It then keeps a member from starting, but stops none.
+    pub may_be_late: bool,
+}
+
+/// A majority with a leader has refused this member.
+struct Outvoting {
+    reason: Reason,
+    /// Whether it is a majority only with runs that may have ended.
+    may_be_late: bool,
 }
 
 impl Refusal {
@@ -35,27 +44,27 @@ impl Refusal {
 
 impl Trust {
     /// A late introduction of a run that has ended looks like that of an old copy that has gone on by itself: it lacks
-    /// the run that has followed. Only the copy is heard again. A start must not wait for that, since it could
-    /// begin a second cluster meanwhile.
-    pub(super) fn on_refused(&mut self, own: Own<'_>, refusal: Refusal) {
-        let other = &refusal.introduction;
+    /// the run that has followed. Only the copy can respond to its refusal.
+    pub(super) fn on_refused(
+        &mut self,
+        own: Own<'_>,
+        other: Introduction,
+        objection: Objection,
+        hearing: Hearing,
+    ) {
         let mine = self.introduction(own, other.from);
-        let may_be_late = own.is_serving
-            && refusal.objection == Objection::Diverged
+        let may_be_late = objection == Objection::Diverged
             && other.lacks_run_known_to(&mine)
             && other.shares_a_run_with(&mine)
-            && !self.log_differs_from(own, other);
+            && !self.log_differs_from(own, &other)
+            && !hearing.has_outlived_refusal();
 
-        if may_be_late {
-            let run = other.runs.current();
-            let earlier = self.overtaken_runs.get(&other.from).filter(|(earlier, _)| *earlier == run);
-            let first_tick = earlier.map_or(self.ticks, |(_, tick)| *tick);
-            self.overtaken_runs.insert(other.from, (run, first_tick));
-            if self.ticks < first_tick + self.ticks_in(LAST_WORDS_NS) {
-                return;
-            }
+        if !may_be_late || !own.is_serving {
+            self.refusals.insert(
+                other.from,
+                Refusal { objection, introduction: other, tick: self.ticks, may_be_late },
+            );
         }
-        self.refusals.insert(other.from, refusal);
     }
 
     /// Forgets old refusals, and prolongs the wait of a lone member that another cluster claims. A single other member
@@ -63,18 +72,38 @@ impl Trust {
     pub(super) fn review_refusals(&mut self, own: Own<'_>) {
         let oldest_tick = self.ticks.saturating_sub(self.ticks_in(REFUSAL_NS));
         self.refusals.retain(|_, refusal| refusal.tick >= oldest_tick);
+        self.hearings.forget_before(self.ticks.saturating_sub(self.ticks_in(HEARING_NS)));
 
         if self.awaits_objections() && self.grounds_of_claim(own).is_some() {
             self.objection_ticks = self.ticks + self.settings.election_ticks;
         }
     }
 
-    /// Why the refusals make this member stop, if they do.
-    pub(super) fn grounds_of_refusals(&mut self, own: Own<'_>) -> Option<Grounds> {
+    /// `None`: the refusals do not keep this member from serving.
+    pub(super) fn verdict_of_refusals(&mut self, own: Own<'_>) -> Option<Verdict> {
         if self.refusals.is_empty() {
             return None;
         }
+        if let Some(grounds) = self.grounds_of_refusals(own) {
+            return Some(Verdict::Stop(grounds));
+        }
 
+        let outvotings = self.outvoted_by_claimants(own).chain(self.outvoted_by_own_voters(own));
+        let Outvoting { reason, may_be_late } = outvotings.min_by_key(|outvoting| outvoting.may_be_late)?;
+        if may_be_late {
+            return Some(Verdict::Wait(Grounds { reason, next_step: NextStep::default() }));
+        }
+
+        let lists_this_member = |Refusal { introduction: other, .. }: &Refusal| {
+            let is_learner = other.of_receiver.published != 0 && !other.of_receiver.is_removed;
+            other.has_leader && (is_learner || other.voters.contains(&self.settings.id))
+        };
+        let is_listed = self.refusal_by(lists_this_member).is_some();
+        Some(Verdict::Stop(Grounds::new(reason, if is_listed { Remedy::Replace } else { Remedy::Rejoin })))
+    }
+
+    /// The grounds for a stop that need no sign of life from those that refuse.
+    fn grounds_of_refusals(&mut self, own: Own<'_>) -> Option<Grounds> {
         let witness = self.refusal_by(|refusal| refusal.objection == Objection::Outdated(self.settings.id));
         let later_run = witness.map(|witness| Reason::LaterRun { witness: Some(self.named(own, witness)) });
         if let Some(reason) = later_run.or_else(|| self.outvoted_founder(own)) {
@@ -88,20 +117,12 @@ impl Trust {
             let reason = Reason::Duplicate { witness: self.named(own, witness) };
             return Some(Grounds::new(reason, Remedy::EndCopy));
         }
-        if let Some(forced) = self.forced_cluster(own) {
-            let by = self.named(own, forced);
-            let has_more = !self.is_contained_in(own, &self.refusals[&forced].introduction);
-            let remedy = if has_more { Remedy::Choose(by.clone()) } else { Remedy::Rejoin };
-            return Some(Grounds::new(Reason::ForcedOut { by }, remedy));
-        }
 
-        let reason = self.outvoted_by_claimants(own).or_else(|| self.outvoted_by_own_voters(own))?;
-        let lists_this_member = |Refusal { introduction: other, .. }: &Refusal| {
-            let is_learner = other.of_receiver.published != 0 && !other.of_receiver.is_removed;
-            other.has_leader && (is_learner || other.voters.contains(&self.settings.id))
-        };
-        let is_listed = self.refusal_by(lists_this_member).is_some();
-        Some(Grounds::new(reason, if is_listed { Remedy::Replace } else { Remedy::Rejoin }))
+        let forced = self.forced_cluster(own)?;
+        let by = self.named(own, forced);
+        let has_more = !self.is_contained_in(own, &self.refusals[&forced].introduction);
+        let remedy = if has_more { Remedy::Choose(by.clone()) } else { Remedy::Rejoin };
+        Some(Grounds::new(Reason::ForcedOut { by }, remedy))
     }
 
     /// Whether a member that this one does not list follows a second leader, together with one whose log differs. Its
@@ -133,18 +154,19 @@ impl Trust {
                     .shares_a_run_with(&refusal.introduction);
             let is_founder = (self.is_unused_founder(own) && !is_forced_beside_strangers)
                 || self.has_founded_again(own, refusal);
-            self.outvoted_by(own, voters).filter(|_| is_founder && voters.contains(&self.settings.id))
+            let outvoting = self.outvoted_by(own, voters)?;
+            (is_founder && voters.contains(&self.settings.id)).then_some(outvoting.reason)
         })
     }
 
     /// The voters of this data may be fewer than those of the others, because it is from before the cluster grew, or
     /// from an earlier cluster that had shrunk. The side with fewer machines gives way. But it may have the right data,
     /// so nothing is stored, and it starts as usual when the others have been stopped.
-    fn outvoted_by_claimants(&self, own: Own<'_>) -> Option<Reason> {
+    fn outvoted_by_claimants(&self, own: Own<'_>) -> impl Iterator<Item = Outvoting> {
         let own_voters = self.all_voters(own);
         let own_side_count = own_voters.len() - self.foreign_among(&own_voters).count();
 
-        self.refusals.values().find_map(|refusal| {
+        self.refusals.values().filter_map(move |refusal| {
             let other = &refusal.introduction;
             let working_count =
                 self.foreign_among(&other.voters).filter(|it| it.introduction.has_leader).count();
@@ -181,14 +203,14 @@ impl Trust {
     }
 
     /// Until the others have a leader, they may be the next to be restored.
-    fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Reason> {
+    fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Outvoting> {
         let voters: Vec<MemberId> = own.state.members.voters().map(|voter| voter.id).collect();
         // During a replay, the voters are those of an earlier time.
         self.outvoted_by(own, &voters).filter(|_| own.is_replayed())
     }
 
     /// `None` unless a majority of these voters has another history, and a leader.
-    fn outvoted_by(&self, own: Own<'_>, voters: &[MemberId]) -> Option<Reason> {
+    fn outvoted_by(&self, own: Own<'_>, voters: &[MemberId]) -> Option<Outvoting> {
         let working: Vec<&Refusal> =
             self.foreign_among(voters).filter(|refusal| refusal.introduction.has_leader).collect();
         if 2 * working.len() <= voters.len() {
@@ -196,7 +218,9 @@ impl Trust {
         }
 
         let by = self.all_named(own, working.iter().map(|refusal| refusal.introduction.from));
-        Some(Reason::Outvoted { by, objection: working[0].objection })
+        let living_count = working.iter().filter(|refusal| !refusal.may_be_late).count();
+        let reason = Reason::Outvoted { by, objection: working[0].objection };
+        Some(Outvoting { reason, may_be_late: 2 * living_count <= voters.len() })
     }
 
     pub(super) fn foreign_among(&self, members: &[MemberId]) -> impl Iterator<Item = &Refusal> {

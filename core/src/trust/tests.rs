@@ -1,9 +1,10 @@
 //! The rules that need no cluster. `sim/src/small/bad_disks` tries them together.
 
-use super::processes::{Hearing, Processes};
+use super::hearings::Hearings;
+use super::processes::{Now, Processes};
 use super::{HostReport, Remains};
 use crate::base::{Lsn, MemberId};
-use crate::introduction::{Introduction, Objection, Recollection, Runs};
+use crate::introduction::{Exchange, Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Ledger, Sighting, Skip};
 use crate::raft::Position;
 use crate::seen::HistoryId;
@@ -69,39 +70,93 @@ fn skip_passes_each_known_run_and_survives_in_the_ledger() {
     }
 }
 
-/// `heard`: the ticks at which a member hears the run 1, which serves, and the run 2.
-fn duplicate_after(heard: [&[u64]; 2]) -> Option<u64> {
-    let hearing = |tick| Hearing { tick, burst_ticks: 5, presence_ticks: 25 };
+fn now(tick: u64) -> Now {
+    Now { tick, pause_ticks: 5, presence_ticks: 25 }
+}
+
+/// `heard`: for the run 1, which serves, and the run 2, the ticks at which a member hears them. Each echoes what the
+/// member has told it by then, or by its end at `ends`.
+fn duplicate_after(heard: [&[u64]; 2], ends: [u64; 2]) -> Option<u64> {
+    const WITNESS_RUN: u64 = 9;
+    let mut hearings = Hearings::default();
     let mut processes = Processes::default();
     let last_tick = heard.concat().into_iter().max().expect("one of them is heard");
 
+    let mut told = Vec::new();
     for tick in 0..=last_tick {
-        for (run, ticks) in (1..).zip(heard) {
+        told.push(hearings.exchange_with(OWN).number);
+        for ((run, ticks), end) in (1..).zip(heard).zip(ends) {
             for _ in ticks.iter().filter(|heard_at| **heard_at == tick) {
                 let mut heard = introduction(OWN, &[run], [0, 0]);
                 heard.runs.published = 1;
-                processes.on_heard(&heard, hearing(tick));
+                let echoes = vec![(WITNESS_RUN, told[tick.min(end) as usize])];
+                heard.exchange = Some(Exchange { number: 0, echoes });
+
+                let hearing = hearings.on_heard(&heard, false, WITNESS_RUN, now(tick));
+                processes.on_heard(&heard, hearing, now(tick));
             }
         }
     }
-    processes.duplicate(hearing(last_tick))
+    processes.duplicate(now(last_tick))
 }
 
 #[test]
 fn second_process_is_named_only_while_the_first_goes_on() {
-    let restart: [&[u64]; 2] = [&[0, 10], &[12, 22, 32, 42]];
-    let late_burst: [&[u64]; 2] = [&[0, 10, 33, 33, 34], &[12, 22, 32, 42]];
-    let copy: [&[u64]; 2] = [&[0, 10, 20, 30, 40], &[12, 22, 32, 42]];
-    let copy_met_first: [&[u64]; 2] = [&[12, 22, 32, 42], &[0, 10, 20, 30, 40]];
-    let original_ends: [&[u64]; 2] = [&[0, 10, 20, 30], &[12, 22, 32, 42, 52, 62]];
+    const NEVER: u64 = u64::MAX;
+    let second: &[u64] = &[12, 22, 32, 42];
 
-    let named = [restart, late_burst, copy, copy_met_first, original_ends].map(duplicate_after);
-    assert_eq!(named, [None, None, Some(2), Some(2), None]);
+    assert_eq!(duplicate_after([&[0, 10], second], [11, NEVER]), None, "a restart");
+    assert_eq!(duplicate_after([&[0, 10, 20, 30, 40], second], [NEVER; 2]), Some(2), "a copy");
+    assert_eq!(
+        duplicate_after([second, &[0, 10, 20, 30, 40]], [NEVER; 2]),
+        Some(2),
+        "a copy that is met first"
+    );
+    assert_eq!(
+        duplicate_after([&[0, 10, 20], &[12, 22, 32, 42, 52]], [21, NEVER]),
+        None,
+        "the original ends"
+    );
 }
 
 #[test]
-fn one_late_introduction_of_a_forgotten_run_names_nobody() {
-    assert_eq!(duplicate_after([&[0, 30], &[27, 37, 47]]), None);
+fn late_introductions_of_an_ended_run_name_nobody() {
+    for late in [&[0, 10, 33, 33, 34][..], &[0, 10, 20, 30, 40], &[0, 30], &[15, 25, 35]] {
+        assert_eq!(duplicate_after([late, &[12, 22, 32, 42]], [11, u64::MAX]), None, "{late:?}");
+    }
+}
+
+/// A witness may have a copy of its own.
+#[test]
+fn each_process_of_a_member_gets_its_echo() {
+    let mut hearings = Hearings::default();
+    for (run, number) in [(1, 50), (2, 7), (1, 51)] {
+        let exchange = Some(Exchange { number, echoes: Vec::new() });
+        hearings.on_heard(
+            &Introduction { exchange, ..introduction(WITNESS, &[run], [0, 0]) },
+            false,
+            9,
+            now(0),
+        );
+    }
+    assert_eq!(hearings.exchange_with(WITNESS).echoes, [(2, 7), (1, 51)]);
+}
+
+#[test]
+fn run_of_the_last_release_shows_life_by_a_pause_between_its_introductions() {
+    let mut hearings = Hearings::default();
+    let old = introduction(OWN, &[1], [0, 0]);
+    let alive_at = [10, 11, 11, 21].map(|tick| hearings.on_heard(&old, false, 9, now(tick)).alive_at);
+    assert_eq!(alive_at, [0, 0, 0, 3]);
+}
+
+#[test]
+fn introduction_of_the_last_release_has_no_exchange() {
+    let old = introduction(OWN, &[run(1, 1)], [0, 0]);
+    let new = Introduction { exchange: Some(Exchange { number: 3, echoes: vec![(2, 1)] }), ..old.clone() };
+
+    assert!(new.encode().starts_with(&old.encode()), "0.1.0 skips the rest");
+    assert_eq!([&old, &new].map(|it| Introduction::decode(it.encode())), [Ok(old), Ok(new)]);
 }
 
 #[test]
