@@ -33,6 +33,16 @@ pub enum DiskOp {
     Remove { file: String },
 }
 
+/// Operations that replace a file of the member directory. A power failure leaves the old or the new contents.
+pub(crate) fn replace(file: &str, temporary: &str, contents: Bytes) -> Vec<DiskOp> {
+    vec![
+        DiskOp::Create { file: temporary.to_owned(), len: contents.len() as u64, head: contents },
+        DiskOp::Sync { file: temporary.to_owned() },
+        DiskOp::Rename { from: temporary.to_owned(), to: file.to_owned() },
+        DiskOp::SyncDir { dir: "" },
+    ]
+}
+
 /// `len`, rounded up to whole blocks.
 pub fn round_up(len: u64) -> u64 {
     len.div_ceil(BLOCK_LEN) * BLOCK_LEN

@@ -1,14 +1,14 @@
-//! The least program around a node, for tests, the fuzzer and the small worlds of the simulator.
+//! The least program around a node, for tests and the fuzzer.
 //!
 //! It performs what concerns the disk and the passwords. Its caller owns the clock, the network and the clients, and
-//! decides when each write is finished.
+//! decides when the writes are finished.
 
 use bytes::Bytes;
 
 use crate::base::{Instant, Lsn};
 use crate::boundary::{Effect, Effects, Input, Note};
 use crate::checkpoint::files::checkpoint_file;
-use crate::checkpoint::{CheckpointStep, Checkpoints, Scrub};
+use crate::checkpoint::{CheckpointStep, Checkpoints};
 use crate::disk::DiskOp;
 use crate::introduction::Introduction;
 use crate::ledger;
@@ -16,7 +16,6 @@ use crate::members::Bootstrap;
 use crate::node::{Boot, Config, Node, Start};
 use crate::options::Options;
 use crate::recover::{self, EarlierRuns, Listed, ReadWith, Recovered};
-use crate::wal::scrub::LogScrub;
 use crate::wal::{Layout, LayoutConfig, Watermark, watermark};
 
 /// A data directory on which no operation fails.
@@ -71,19 +70,6 @@ impl Setup {
     }
 }
 
-/// An append, with its place on the disk.
-#[derive(Clone, Debug)]
-pub struct Append {
-    /// The segment.
-    pub file: String,
-    /// The position of its first frame.
-    pub offset: u64,
-    /// The length of its frames, without the padding.
-    pub frames_len: u64,
-    /// Its last frame.
-    pub through: Lsn,
-}
-
 /// A running member.
 pub struct Driver {
     /// Its core.
@@ -94,24 +80,17 @@ pub struct Driver {
     pub effects: Effects,
     /// Whether a server would accept clients.
     pub is_serving: bool,
-    /// The last append that has been flushed.
-    pub flushed: Option<Append>,
-    /// The files of the log.
-    pub layout: Layout,
-    /// The files of the checkpoints.
-    pub checkpoints: Checkpoints,
+    layout: Layout,
+    checkpoints: Checkpoints,
     has_taken_turn: bool,
     /// The requests that have arrived before it serves clients.
     early_requests: Vec<Input>,
     watermark: Option<Watermark>,
     /// What the node has requested, and the disk has not finished.
-    unflushed: Option<Append>,
+    unflushed: Option<(DiskOp, Lsn)>,
     reclaimable: Option<Lsn>,
     checkpoint_step: Option<CheckpointStep>,
     ledger: Option<Bytes>,
-    /// The passes of the scrubber that have begun.
-    log_scrub: Option<LogScrub>,
-    checkpoint_scrub: Option<Scrub>,
 }
 
 impl Driver {
@@ -146,7 +125,6 @@ impl Driver {
             inputs: Vec::new(),
             effects: Effects { list: Vec::new(), wake_at: Some(now) },
             is_serving: false,
-            flushed: None,
             layout,
             checkpoints,
             has_taken_turn: false,
@@ -156,8 +134,6 @@ impl Driver {
             reclaimable: None,
             checkpoint_step: None,
             ledger: None,
-            log_scrub: None,
-            checkpoint_scrub: None,
         })
     }
 
@@ -191,16 +167,11 @@ impl Driver {
         match *effect {
             Effect::Append { ref frames, through } => {
                 let mut ops = self.layout.append(frames, through);
-                let _flush = ops.pop();
-                let Some(DiskOp::Write { file, offset, .. }) = ops.last().cloned() else {
-                    unreachable!("an append ends with its write and a flush")
-                };
-
-                let append = Append { file, offset, frames_len: frames.len() as u64, through };
-                assert!(self.unflushed.replace(append).is_none(), "there is one append at a time");
+                let flush = ops.pop().expect("an append ends with its flush");
+                assert!(self.unflushed.replace((flush, through)).is_none(), "there is one append at a time");
                 disk.perform(ops);
             }
-            Effect::Reclaim { through } if self.is_flushing() => self.reclaimable = Some(through),
+            Effect::Reclaim { through } if self.unflushed.is_some() => self.reclaimable = Some(through),
             Effect::Reclaim { through } => disk.perform(self.layout.reclaim(through)),
             Effect::Checkpoint(ref step) => {
                 assert!(self.checkpoint_step.replace(step.clone()).is_none(), "there is one step at a time");
@@ -226,40 +197,22 @@ impl Driver {
         }
     }
 
-    /// Whether the node waits for [`flush_log`](Driver::flush_log).
-    pub fn is_flushing(&self) -> bool {
-        self.unflushed.is_some()
-    }
-
-    /// Whether the node waits for [`finish_checkpoint_step`](Driver::finish_checkpoint_step).
-    pub fn is_writing_checkpoint(&self) -> bool {
-        self.checkpoint_step.is_some()
-    }
-
-    /// Whether the node waits for [`store_ledger`](Driver::store_ledger).
-    pub fn is_storing_ledger(&self) -> bool {
-        self.ledger.is_some()
-    }
-
     /// Finishes all that the node has requested from the disk.
     pub fn finish_writes(&mut self, disk: &mut impl ReliableDisk) {
-        self.store_ledger(disk);
-        self.flush_log(disk);
-        self.finish_checkpoint_step(disk);
-    }
-
-    /// Writes the ledger, if the node has requested that.
-    pub fn store_ledger(&mut self, disk: &mut impl ReliableDisk) {
         if let Some(contents) = self.ledger.take() {
             disk.perform(ledger::plan(contents));
             self.inputs.push(Input::LedgerStored);
         }
+        self.flush_log(disk);
+        if let Some(step) = self.checkpoint_step.take() {
+            disk.perform(self.checkpoints.plan(step));
+            self.inputs.push(Input::Checkpointed { ok: true });
+        }
     }
 
-    /// Makes the last append durable.
-    pub fn flush_log(&mut self, disk: &mut impl ReliableDisk) {
-        let Some(append) = self.unflushed.take() else { return };
-        disk.perform(vec![DiskOp::Sync { file: append.file.clone() }]);
+    fn flush_log(&mut self, disk: &mut impl ReliableDisk) {
+        let Some((flush, through)) = self.unflushed.take() else { return };
+        disk.perform(vec![flush]);
 
         let watermark = self.layout.watermark([0; 2]).expect("an append was planned");
         if watermark.is_due_after(self.watermark.replace(watermark).as_ref()) {
@@ -268,69 +221,7 @@ impl Driver {
         if let Some(through) = self.reclaimable.take() {
             disk.perform(self.layout.reclaim(through));
         }
-
-        self.inputs.push(Input::Persisted { through: append.through });
-        self.flushed = Some(append);
-    }
-
-    /// Performs the step of a checkpoint that the node has requested.
-    pub fn finish_checkpoint_step(&mut self, disk: &mut impl ReliableDisk) {
-        let Some(step) = self.checkpoint_step.take() else { return };
-        if matches!(step, CheckpointStep::End { .. }) {
-            self.checkpoint_scrub = None;
-        }
-
-        disk.perform(self.checkpoints.plan(step));
-        self.inputs.push(Input::Checkpointed { ok: true });
-    }
-
-    /// Lets that step fail, as on a full disk.
-    pub fn fail_checkpoint_step(&mut self, disk: &mut impl ReliableDisk) {
-        // The removal of a file needs no space.
-        let step = self.checkpoint_step.take_if(|step| !matches!(step, CheckpointStep::Abort));
-        let Some(step) = step else { return self.finish_checkpoint_step(disk) };
-
-        let _failed = self.checkpoints.plan(step);
-        disk.perform(self.checkpoints.plan(CheckpointStep::Abort));
-        self.inputs.push(Input::Checkpointed { ok: false });
-    }
-
-    /// Scrubs the next chunk of the log, unless an append is in progress. Returns the damage that it has reported to
-    /// the node.
-    pub fn scrub_log(&mut self, disk: &impl ReliableDisk, chunk_bytes: u64) -> Option<String> {
-        if self.is_flushing() {
-            return None;
-        }
-        let scrub = self.log_scrub.get_or_insert_with(|| self.layout.scrub());
-        let result = scrub.step(chunk_bytes, |path, offset, len| disk.read_part(path, offset, len));
-        self.log_scrub.take_if(|scrub| scrub.is_finished());
-
-        let damaged = result.err()?;
-        let through = self.layout.on_damaged(&damaged)?;
-        self.inputs.push(Input::DamagedLog(through));
-        Some(damaged.to_string())
-    }
-
-    /// Scrubs the next chunk of a checkpoint. Returns the damage that it has reported to the node.
-    pub fn scrub_checkpoints(&mut self, disk: &impl ReliableDisk, chunk_bytes: u64) -> Option<String> {
-        // A report must not overtake the completion of a step.
-        if self.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. })) {
-            return None;
-        }
-        let new_scrub = || Scrub::new(&self.checkpoints, |path| disk.len_of(path));
-        let scrub = self.checkpoint_scrub.get_or_insert_with(new_scrub);
-        let result = scrub.step(chunk_bytes, |path, offset, len| disk.read_part(path, offset, len));
-        self.checkpoint_scrub.take_if(|scrub| scrub.is_finished());
-
-        let damaged = result.err()?;
-        self.checkpoints.on_damaged(damaged.index);
-        self.inputs.push(Input::DamagedCheckpoint(damaged.index));
-        Some(damaged.to_string())
-    }
-
-    /// Whether a pass of the scrubber over the log has begun, and has not ended.
-    pub fn is_scrubbing_log(&self) -> bool {
-        self.log_scrub.is_some()
+        self.inputs.push(Input::Persisted { through });
     }
 
     /// Exchanges introductions with another member, as a connection does once a second. Returns whether the two accept

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
-use crate::disk::DiskOp;
+use crate::disk::{self, DiskOp};
 use crate::raft::Position;
 use crate::wal::frame::{EPOCH_RANDOM_BITS, boot_record_of};
 
@@ -97,12 +97,7 @@ pub fn read<E>(mut read: impl FnMut(u64, u64) -> Result<Bytes, E>) -> Result<Byt
 
 /// Operations that replace the file.
 pub fn plan(contents: Bytes) -> Vec<DiskOp> {
-    vec![
-        DiskOp::Create { file: TEMPORARY.to_owned(), len: contents.len() as u64, head: contents },
-        DiskOp::Sync { file: TEMPORARY.to_owned() },
-        DiskOp::Rename { from: TEMPORARY.to_owned(), to: FILE.to_owned() },
-        DiskOp::SyncDir { dir: "" },
-    ]
+    disk::replace(FILE, TEMPORARY, contents)
 }
 
 impl Ledger {

@@ -23,7 +23,8 @@ use holdfast_core::storage::disk::is_zero;
 use holdfast_scenarios::{FlushFault, Occurrence, OccurrenceCounter};
 
 use crate::rng::Rng;
-use names::{NameChange, parent};
+use names::NameChange;
+pub use names::parent;
 use page::{PAGE, Page, edit, is_same, zero_page};
 
 /// Unit that a power loss keeps or loses, in bytes.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use holdfast_core::Status;
-use holdfast_core::base::MemberId;
+use holdfast_core::base::{MemberId, WaiterId};
 use holdfast_core::boundary::{EndedLease, StreamOp, WatchResponse};
 use holdfast_core::internal::command::{Command, RequestId};
 use holdfast_core::internal::entry_report::EntryReport;
@@ -42,6 +42,8 @@ pub struct ProcessRun {
 #[derive(Clone, Debug)]
 pub struct Op {
     pub client: u32,
+    /// The id under which the node knows it.
+    pub waiter: WaiterId,
     /// The member that received it.
     pub member: usize,
     /// Index into `History::runs`: the process run that received it.

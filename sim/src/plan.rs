@@ -19,9 +19,13 @@ mod profile;
 mod recording;
 mod releases;
 mod script_bounds;
+mod small_worlds;
 mod wipes;
 
+use std::sync::Arc;
+
 use holdfast_core::boundary::Limits;
+use holdfast_core::internal::quotas::QuotaRules;
 use holdfast_core::internal::sizes::Sizes;
 use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::storage::wal::LayoutConfig;
@@ -76,6 +80,9 @@ pub struct MemberPlan {
     pub clock_rate: f64,
     /// During the faults, its work takes so many times as long as `Timing::work_unit_ns`.
     pub slowness: u64,
+    /// Each of its turns, and each step of a checkpoint, also takes half of this time to all of it.
+    pub turn_ns: u64,
+    pub step_ns: u64,
     /// An election timeout that is shorter than that of the cluster.
     pub election_ticks: Option<u32>,
     pub limits: Limits,
@@ -90,6 +97,8 @@ pub struct MemberPlan {
     pub free_space_ns: Option<u64>,
     /// The quota of the prefix `leak/`.
     pub prefix_quota_bytes: Option<u64>,
+    /// The rules with which it starts, if a script sets them instead.
+    pub quota_rules: Option<Arc<QuotaRules>>,
     /// Whether its program reads received snapshots from their files, as the server does.
     pub reads_checkpoints: bool,
     pub disk: DiskFaults,
@@ -105,6 +114,8 @@ impl MemberPlan {
         MemberPlan {
             clock_rate: 1.0,
             slowness: 1,
+            turn_ns: 0,
+            step_ns: 0,
             election_ticks: None,
             limits: Limits::default(),
             sizes: Sizes::default(),
@@ -115,6 +126,7 @@ impl MemberPlan {
             memory_limit_bytes: None,
             free_space_ns: None,
             prefix_quota_bytes: None,
+            quota_rules: None,
             reads_checkpoints: false,
             disk,
             state_version: STATE_VERSION,
@@ -178,6 +190,8 @@ pub struct ClusterSettings {
     pub orders_elections: bool,
     /// Whether a member that starts prefers the newest log, and waits after a torn append, as the server does.
     pub cautious_starts: bool,
+    /// How long a member without other voters waits for objections before it leads.
+    pub objection_wait_ns: u64,
     pub watch_progress_ns: u64,
     /// Time between two checkpoints of the remaining lease TTLs; `None`: there are none.
     pub lease_checkpoint_ns: Option<u64>,
@@ -204,6 +218,7 @@ impl ClusterSettings {
             auth_token_ttl_ns: Rng::named(seed, "token ttl").log_between(2 * SECOND, 300 * SECOND),
             orders_elections: false,
             cautious_starts: false,
+            objection_wait_ns: 0,
             begins_with_etcd: false,
             differs_from_etcd: 0.0,
             watch_progress_ns: rng.log_between(100 * MS, 20 * SECOND),

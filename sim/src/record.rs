@@ -7,8 +7,11 @@
 mod observation;
 pub mod views;
 
+use std::collections::BTreeMap;
+
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
+use holdfast_core::storage::wal::Entry;
 use holdfast_scenarios::named_enum;
 use raft::StateRole;
 use raft::eraftpb::MessageType;
@@ -26,6 +29,8 @@ pub struct Record {
     pub spans: Vec<Span>,
     /// By member.
     pub views: Vec<views::MemberViews>,
+    /// The logs of the members that the checks may cease to follow.
+    pub logs: BTreeMap<usize, Vec<Entry>>,
     /// Newest state of each member. A turn that does not change it adds no frame.
     newest: Vec<Option<MemberState>>,
 }

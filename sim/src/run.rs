@@ -14,7 +14,7 @@ use crate::pairs::Pairs;
 use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
-use crate::small::{SmallWorld, Transcript};
+use crate::small::{Keep, Run, SmallWorld};
 use crate::threads::{panic_message, processor_count, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
@@ -135,19 +135,21 @@ pub fn run_small(
     seed: u64,
     keeps_lines: bool,
 ) -> (Result<SeedReport, Failure>, Vec<String>) {
-    let transcript = Transcript::new(keeps_lines);
-    let result = judge_small(world, seed, &transcript);
-    (result, transcript.take_lines())
+    let (result, output) = judge_small(world, seed, if keeps_lines { Keep::Lines } else { Keep::Nothing });
+    (result, output.trace.into_lines())
 }
 
-fn judge_small(world: SmallWorld, seed: u64, transcript: &Transcript) -> Result<SeedReport, Failure> {
-    let outcome = world.run(seed, transcript);
+fn judge_small(world: SmallWorld, seed: u64, keep: Keep) -> (Result<SeedReport, Failure>, RunOutput) {
+    let Run { outcome, checked, output } = world.run(seed, keep);
+    let trace_hash = output.trace.hash();
+    let mut coverage = output.coverage;
+    coverage.insert_history(&output.history);
 
-    let trace_hash = transcript.hash();
-    match outcome {
-        Ok(()) => Ok(SeedReport { trace_hash, coverage: transcript.coverage(), ..SeedReport::default() }),
+    let result = match outcome {
+        Ok(()) => Ok(SeedReport { trace_hash, coverage, checked, ..SeedReport::default() }),
         Err(violation) => Err(Job::Small(world, seed).failure(violation, trace_hash)),
-    }
+    };
+    (result, output)
 }
 
 /// Runs one plan. A panic of the core counts as a failure.
@@ -252,14 +254,7 @@ impl Job {
     pub fn run_recorded(&self) -> (Result<SeedReport, Failure>, RunOutput) {
         match self {
             Job::Plan(plan) => run_world(World::new((**plan).clone(), false).with_record()),
-            Job::Small(world, seed) => {
-                let transcript = Transcript::with_recording();
-                let result = judge_small(*world, *seed, &transcript);
-
-                let failed = result.as_ref().err().map(|failure| (*failure.violation).clone());
-                let recording = transcript.take_recording().expect("the transcript has one");
-                (result, recording.into_output(*world, *seed, failed))
-            }
+            Job::Small(world, seed) => judge_small(*world, *seed, Keep::Record),
         }
     }
 
@@ -342,7 +337,7 @@ pub struct SeedRunner {
 #[derive(Clone, Debug, Default)]
 pub struct SeedResults {
     pub seeds: u64,
-    /// Those of small worlds. Of the other figures, only the coverage includes them.
+    /// Those of small worlds. Of the other figures, only `coverage` and `checked` include them.
     pub small_seeds: u64,
     pub counts: Counts,
     /// For each mark, the number of runs that have hit it.
@@ -480,9 +475,11 @@ impl SeedResults {
     pub fn summary(&self, wall_s: f64) -> String {
         if self.seeds > 0 && self.seeds == self.small_seeds {
             return format!(
-                "seeds={0} failed={1} wall_s={wall_s:.1} small={0}",
+                "seeds={0} failed={1} reads_checked={2} events={3} wall_s={wall_s:.1} small={0}",
                 self.seeds,
-                self.failures.len()
+                self.failures.len(),
+                self.checked.reads,
+                self.checked.events,
             );
         }
 

@@ -2,15 +2,14 @@
 //!
 //! A world is a script. It knows which faults it has caused, so it can state the result of each request, and a bound
 //! for its time. Its numbers come from the manual and from its own settings, never from the core. All worlds run on
-//! one `Cluster`, and share the faults of `storm` and the checks of `audit`, `times` and `rest`.
+//! the machines, network and clients of `World`, under its checks. They also share the faults of `storm`, and the
+//! checks of `audit`, `times` and `rest`, which go on after a bad disk.
 
-mod agenda;
 mod audit;
 pub mod bad_disks;
 mod calls;
 mod checkpoints;
 mod cluster;
-mod connections;
 mod denials;
 mod floods;
 mod handovers;
@@ -25,26 +24,27 @@ mod outages;
 mod ports;
 mod prefixes;
 mod quotas;
-mod recording;
 mod rest;
 mod schedule;
 mod stamps;
 mod storm;
 mod timers;
 mod times;
-mod transcript;
 mod watchers;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_scenarios::named_enum;
 
+use crate::checks::history::Checked;
 use crate::checks::{Violation, require};
 use crate::rng::Rng;
+use crate::threads::panic_message;
+use crate::world::RunOutput;
 use bad_disks::Combination;
 use cluster::Cluster;
 pub use memory::scaled_sizes;
-pub use recording::SCRIPT_CLIENT;
 use storm::Weights;
-pub use transcript::Transcript;
 
 named_enum! {
     /// What a seed runs, unless it is one of the full mix.
@@ -62,6 +62,21 @@ named_enum! {
         Timers = "timers",
         Stamps = "stamps",
     }
+}
+
+/// What a run keeps for its reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    Nothing,
+    Lines,
+    Record,
+}
+
+/// A finished run.
+pub struct Run<T = ()> {
+    pub outcome: Outcome<T>,
+    pub checked: Checked,
+    pub output: RunOutput,
 }
 
 /// Of 100 seeds, so many belong to the full mix.
@@ -103,11 +118,14 @@ impl SmallWorld {
         }
     }
 
-    pub fn run(self, seed: u64, transcript: &Transcript) -> Outcome {
+    pub fn run(self, seed: u64, keep: Keep) -> Run {
         let script = match self {
-            SmallWorld::BadDisks => return bad_disks::run(seed, transcript).map(drop),
-            SmallWorld::Volumes => return Combination::of_seed(seed).run(seed, transcript).map(drop),
-            SmallWorld::Forks => return run_on_cluster(seed, transcript, bad_disks::beyond::run),
+            SmallWorld::BadDisks => |cluster: &mut Cluster| bad_disks::story::run(cluster).map(drop),
+            SmallWorld::Volumes => {
+                return self
+                    .run_script(seed, keep, |cluster| Combination::of_seed(seed).play(cluster).map(drop));
+            }
+            SmallWorld::Forks => return self.run_course(seed, keep, bad_disks::beyond::run),
             SmallWorld::Outages => outages::run,
             SmallWorld::Handovers => handovers::run,
             SmallWorld::Members => members::run,
@@ -118,17 +136,12 @@ impl SmallWorld {
             SmallWorld::Timers => timers::run,
             SmallWorld::Stamps => stamps::run,
         };
-        self.run_script(seed, transcript, script)
+        self.run_script(seed, keep, script)
     }
 
     /// Runs a script on a new cluster. Then come the faults and the checks that all worlds share.
-    fn run_script<T>(
-        self,
-        seed: u64,
-        transcript: &Transcript,
-        script: impl FnOnce(&mut Cluster) -> Outcome<T>,
-    ) -> Outcome<T> {
-        run_on_cluster(seed, transcript, |cluster| {
+    fn run_script<T>(self, seed: u64, keep: Keep, script: impl FnOnce(&mut Cluster) -> Outcome<T>) -> Run<T> {
+        self.run_course(seed, keep, |cluster| {
             let result = script(cluster)?;
             if cluster.rng.chance(STORM_CHANCE) {
                 storm::run(cluster, self.weights())?;
@@ -137,17 +150,34 @@ impl SmallWorld {
             Ok(result)
         })
     }
-}
 
-fn run_on_cluster<T>(
-    seed: u64,
-    transcript: &Transcript,
-    course: impl FnOnce(&mut Cluster) -> Outcome<T>,
-) -> Outcome<T> {
-    let mut cluster = Cluster::new(seed, transcript.clone());
-    let outcome = transcript.judge(|| course(&mut cluster));
-    cluster.describe_members();
-    outcome
+    /// A panic counts as a failure.
+    fn run_course<T>(self, seed: u64, keep: Keep, course: impl FnOnce(&mut Cluster) -> Outcome<T>) -> Run<T> {
+        let mut cluster = Cluster::new(seed, keep);
+        let judge = || {
+            let result = course(&mut cluster)?;
+            cluster.end_checks();
+            cluster.world.env.failed.clone().map_or(Ok(result), Err)
+        };
+        let outcome = catch_unwind(AssertUnwindSafe(judge)).unwrap_or_else(|panic| {
+            Err(Violation {
+                check: "assert",
+                rule: "small-panic",
+                what: panic_message(&*panic),
+                at: Default::default(),
+            })
+        });
+
+        // The first failure has its moment, and may be the cause of this one.
+        let env = &mut cluster.world.env;
+        let outcome = outcome.map_err(|Violation { check, rule, what, .. }| {
+            env.fail(check, rule, what);
+            env.failed.clone().expect("it has just failed")
+        });
+
+        let checked = cluster.checked;
+        Run { outcome, checked, output: cluster.into_output(self) }
+    }
 }
 
 /// Errors: the rule that the run has broken.

@@ -11,11 +11,12 @@
 
 pub mod boot;
 pub(crate) mod clients;
+pub(crate) mod connections;
 mod crashes;
 pub mod disasters;
 mod disk_queues;
 pub(crate) mod environment;
-mod event;
+pub(crate) mod event;
 mod evidence;
 pub mod faults;
 pub mod forks;
@@ -25,16 +26,20 @@ mod introductions;
 pub(crate) mod machines;
 mod majority;
 mod messages;
-mod network;
+pub(crate) mod network;
+pub(crate) mod observations;
 pub mod recorded_plan;
 mod recovery;
 mod releases;
 mod requests;
 mod script;
+pub(crate) mod stalls;
 mod strikes;
 mod turn;
 mod views;
 pub mod wipes;
+
+use std::collections::BTreeSet;
 
 use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
@@ -71,11 +76,11 @@ pub struct World {
     /// The plan, the clock, random numbers, and the trace. Every other part needs them.
     pub env: Environment,
     pub machines: Machines,
-    network: Network,
+    pub(crate) network: Network,
     pub clients: Clients,
     holders: Vec<HolderProcess>,
     forks: Forks,
-    faults: Faults,
+    pub(crate) faults: Faults,
     script: Script<Named>,
     pub checks: Checks,
     ending: Ending,
@@ -85,8 +90,10 @@ pub struct World {
 
 /// The results of a run.
 pub struct RunOutput {
-    /// `None`: the run has followed its plan. In a small world, the plan only has the seed and the names.
+    /// `None`: the run has followed its plan. The plan of a small world has no faults and no clients.
     pub small_world: Option<SmallWorld>,
+    /// The clients of its script.
+    pub script_clients: BTreeSet<u32>,
     pub history: History,
     pub failed: Option<Violation>,
     pub trace: Trace,
@@ -180,17 +187,29 @@ impl World {
     /// Runs until a condition is met, the run is over, or a guarantee is broken.
     pub fn process_events_until(&mut self, is_reached: impl Fn(&World) -> bool) {
         while self.env.failed.is_none() && self.env.phase != Phase::Over && !is_reached(self) {
-            // 1. The time advances to the next event.
             let Some(event) = self.env.clock.advance() else { break };
-            self.env.counts.events += 1;
-            // 2. The part that it concerns handles it.
+            self.process_event(event);
+        }
+    }
+
+    /// Handles an event whose time has come.
+    pub(crate) fn process_event(&mut self, event: Event) {
+        self.env.counts.events += 1;
+        if !self.waits_for_stalled_disk(event) {
             self.on_event(event);
-            self.env.clock.queue.count_handled(self.env.clock.now_ns, event);
-            // 3. The script continues if the event has met its condition.
-            if self.script.waits_for_condition() {
-                self.check_condition();
-            }
-            self.record_views(event);
+        }
+        self.env.clock.queue.count_handled(self.env.clock.now_ns, event);
+
+        if self.script.waits_for_condition() {
+            self.check_condition();
+        }
+        self.record_views(event);
+    }
+
+    /// Runs checks that follow the members, unless those have ended.
+    fn check(&mut self, check: impl FnOnce(&mut Checks, &mut Environment, &Machines)) {
+        if !self.checks.have_ended {
+            check(&mut self.checks, &mut self.env, &self.machines);
         }
     }
 
@@ -235,6 +254,7 @@ impl World {
         } = self.env;
         RunOutput {
             small_world: None,
+            script_clients: BTreeSet::new(),
             plan: self.original_plan,
             history,
             failed,

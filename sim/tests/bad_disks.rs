@@ -7,7 +7,7 @@ use holdfast_sim::plan::Profile;
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::run::{draw, run_plan, run_small};
 use holdfast_sim::small::bad_disks::{self, Combination, Help, Mishap, Volume};
-use holdfast_sim::small::{SmallWorld, Transcript};
+use holdfast_sim::small::{Keep, Run, SmallWorld};
 use holdfast_sim::threads::{map, processor_count};
 
 /// `cargo test` has at least so many seeds with bad disks.
@@ -21,8 +21,7 @@ fn every_mishap_happens_within_the_seeds_of_a_test() {
 
     for number in 0..SEEDS {
         let seed = derive(base, number);
-        let happened = bad_disks::run(seed, &Transcript::new(false))
-            .unwrap_or_else(|violation| panic!("{seed:#x}: {violation:?}"));
+        let happened = bad_disks::run(seed).unwrap_or_else(|violation| panic!("{seed:#x}: {violation:?}"));
         missing.retain(|mishap| !happened.contains(mishap));
         if missing.is_empty() {
             return;
@@ -41,9 +40,9 @@ fn every_combination_of_volumes_has_a_way_out() {
     let request = std::env::var("HOLDFAST_VOLUMES").unwrap_or_default();
     if let Some((number, seed)) = request.split_once('/') {
         let seed = parse_seed(seed).expect("it is a seed");
-        let transcript = Transcript::new(true);
-        let outcome = combination(number.parse().expect("it is a number"), seed).run(seed, &transcript);
-        println!("{}", transcript.take_lines().join("\n"));
+        let Run { outcome, output, .. } =
+            combination(number.parse().expect("it is a number"), seed).run(seed, Keep::Lines);
+        println!("{}", output.trace.into_lines().join("\n"));
         outcome.expect("the combination has a way out");
         return;
     }
@@ -58,7 +57,7 @@ fn every_combination_of_volumes_has_a_way_out() {
     let run = |number: u64| {
         let seed = derive(base, number);
         let combination = combination(number, seed);
-        let result = combination.run(seed, &Transcript::new(false));
+        let result = combination.run(seed, Keep::Nothing).outcome;
         result.map_err(|violation| format!("{number}/{seed}: {combination}: {}", violation.what))
     };
 
@@ -90,7 +89,7 @@ fn forced_member_is_not_outvoted_by_strangers() {
     let volumes = vec![Volume::Forced, Volume::EarlierCluster, Volume::EarlierCluster];
     let combination = Combination { volumes, has_learner: true, has_members_file: true };
     for seed in 0..70 {
-        let outcome = combination.run(seed, &Transcript::new(false));
+        let outcome = combination.run(seed, Keep::Nothing).outcome;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
     }
 }
@@ -98,7 +97,7 @@ fn forced_member_is_not_outvoted_by_strangers() {
 /// Each finds a planted bug that needs some hundred seeds of its world. A changed script needs new ones.
 #[test]
 fn seeds_of_rare_bugs_pass() {
-    for (bug, seed) in [("H41", 0x063b_4c39_f2ab_fa6d), ("H42", 0x26d7_28bf_a9f3_8728)] {
+    for (bug, seed) in [("H41", 0x4881_f259_8c5f_d8e1), ("H42", 0x56d5_d48d_f0bf_3761)] {
         let (result, _) = run_small(SmallWorld::Forks, seed, false);
         result.unwrap_or_else(|failure| panic!("the seed of {bug}: {failure}"));
     }

@@ -124,6 +124,9 @@ fn empty_member_recovers_beside_a_witness_that_restarts() {
 
 #[test]
 fn late_introduction_of_an_ended_run_stops_no_member() {
-    let (result, _) = run_plan(draw(0xccda_5371_c154_39b9, Profile::Membership, Some(1)), false);
-    result.unwrap_or_else(|failure| panic!("{failure}"));
+    let outvoted = draw(0xccda_5371_c154_39b9, Profile::Membership, Some(1));
+    let taken_for_a_copy = draw(0x1518_da88_3950_41bf, Profile::StaleReads, Some(5));
+    for plan in [outvoted, taken_for_a_copy] {
+        run_plan(plan, false).0.unwrap_or_else(|failure| panic!("{failure}"));
+    }
 }

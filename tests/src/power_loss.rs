@@ -292,7 +292,7 @@ impl Losses {
         if watermark.is_none() && acked.revision > 0 {
             return Err("a put was acknowledged, but there is no watermark".to_owned());
         }
-        check_not_older(&disk, recovered.found.as_ref(), watermark, None)
+        check_not_older(&disk, recovered.found.as_ref(), watermark.as_deref(), None)
             .map_err(|loss| format!("refused: {loss}"))?;
         let Some(found) = recovered.found.filter(|found| !found.is_bare()) else {
             return acked.check(&State::new());

@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::frame::RawFrame;
 use super::segment::{Identity, SegmentHeader};
 use crate::base::{ClusterId, Lsn, MemberId};
-use crate::disk::DiskOp;
+use crate::disk::{self, DiskOp};
 
 const MAGIC: &[u8; 8] = b"HFASTMRK";
 
@@ -75,12 +75,7 @@ impl Watermark {
 
     /// Operations that replace the file.
     pub fn plan(&self) -> Vec<DiskOp> {
-        vec![
-            DiskOp::Create { file: TEMPORARY.to_owned(), head: self.encode().into(), len: LEN },
-            DiskOp::Sync { file: TEMPORARY.to_owned() },
-            DiskOp::Rename { from: TEMPORARY.to_owned(), to: FILE.to_owned() },
-            DiskOp::SyncDir { dir: "" },
-        ]
+        disk::replace(FILE, TEMPORARY, self.encode().into())
     }
 
     /// The contents of the file.

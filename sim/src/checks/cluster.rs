@@ -74,6 +74,8 @@ const DIGESTS_PER_STORE_CHECK: usize = 8;
 /// What the checks have observed in all members, over the whole run.
 #[derive(Debug, Default)]
 pub struct Checks {
+    /// Whether these checks have ended. They compare each member with one history, which a bad disk may leave.
+    pub have_ended: bool,
     /// By member: its log, its status, and what was observed in its current process and in all of them.
     pub logs: Vec<MemberLog>,
     pub statuses: Vec<MemberStatus>,
@@ -129,6 +131,8 @@ pub struct RunObservations {
     was_replaying: bool,
     /// Whether the node had no work left after its last turn.
     pub is_idle: bool,
+    /// The number of successive turns that have done nothing but ask for another one.
+    vain_count: u32,
     wake_at: Option<Instant>,
     /// Whether the current turn has no reason to do any work.
     pub is_needless: bool,
@@ -312,7 +316,6 @@ impl Checks {
     }
 
     pub fn observe_note(&mut self, env: &mut Environment, machines: &Machines, m: usize, note: &Note) {
-        env.record_note(machines, m, note);
         match note {
             Note::BecameLeader { term } => {
                 env.log(Some(m), Class::Node, |names| format!("{m} leads in term {term}", m = names.of(m)));

@@ -54,6 +54,6 @@ impl NameChange {
     }
 }
 
-pub(super) fn parent(name: &str) -> &str {
+pub fn parent(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(directory, _)| directory)
 }

@@ -208,3 +208,27 @@ fn a_write_is_lost_or_misplaced_after_it_was_reported_as_done() {
     assert!(misplaced.damage("d/f", PAGE as u64, Damage::MisplacedWrite { to: 2 * PAGE as u64 }));
     assert_eq!(first_bytes(&misplaced), [2, 0, 3]);
 }
+
+/// The simulated members keep their ledger and their watermark beside the disk, so no run tries these operations.
+#[test]
+fn power_loss_leaves_the_old_or_the_new_ledger() {
+    use holdfast_core::storage::ledger;
+
+    let [old, new] = [&b"old"[..], b"the new one"];
+    let steps = ledger::plan(Bytes::from_static(new));
+    for seed in 0..50 {
+        let mut disk = SimDisk::new(seed, DiskFaults { loss: [1; 5], torn: 0.5, ..DiskFaults::default() });
+        for op in ledger::plan(Bytes::from_static(old)) {
+            crate::crash_states::perform(&mut disk, op).expect("no faults");
+        }
+
+        for (done_count, op) in (1..).zip(steps.clone()) {
+            crate::crash_states::perform(&mut disk, op).expect("no faults");
+            let mut lost = disk.clone();
+            lost.lose_power();
+
+            let found = lost.read(ledger::FILE).expect("one of them is there");
+            assert!(found == new || (found == old && done_count < steps.len()), "seed {seed}: {found:?}");
+        }
+    }
+}

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
 use holdfast_core::internal::auth::{AuthBackup, UserBackup};
+use holdfast_core::internal::changes::ChangesQuery;
 use holdfast_core::request::{
     AuthRequest, AuthResponse, DeleteRangeRequest, Permission, PermissionKind, PutRequest, Request,
     RequestOp, Secret, TxnRequest,
@@ -467,7 +468,11 @@ fn collect_needs(request: &Request, needs: &mut Vec<Need>) {
             }
         }
         Request::LeaseLeases => needs.push(Need::Authenticated),
-        Request::Changes(_) => unreachable!("only the small world `stamps` asks about changes"),
+        Request::Changes(query) => needs.push(match &**query {
+            ChangesQuery::Stamps { key, range_end, .. } => keys(Right::Read, key, range_end),
+            ChangesQuery::RevisionAt { .. } => Need::Authenticated,
+            ChangesQuery::Times(_) | ChangesQuery::Trail { .. } => Need::Root,
+        }),
         Request::Hash | Request::HashKv { .. } | Request::Defragment | Request::MoveLeader { .. } => {
             needs.push(Need::Root);
         }

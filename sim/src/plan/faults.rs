@@ -92,6 +92,10 @@ pub struct NetworkPlan {
     /// Probability that another copy is delivered very late, and the shortest and longest delay of it.
     pub late: f64,
     pub late_ns: (u64, u64),
+    /// Probability that the message itself is so late, and later ones overtake it.
+    pub overtaken: f64,
+    /// Whether processes keep connections. Otherwise they exchange introductions when a message passes between them.
+    pub has_connections: bool,
     /// Probability of a late copy for snapshot chunks.
     pub late_chunks: f64,
     /// Probability that the sender is notified of a lost message.
@@ -316,6 +320,8 @@ impl Draw<'_> {
             duplicate: draw_if_enabled(rng, 1_000, 300_000),
             late: draw_if_enabled(rng, 100, 10_000),
             late_ns: (election_ns, 100 * election_ns),
+            overtaken: 0.0,
+            has_connections: false,
             late_chunks: 0.0,
             reports_loss: *rng.pick(&[0.0, 0.5, 1.0]),
             clog_every_ns: if has_no_faults { 0 } else { *rng.pick(&[0, 0, 4 * SECOND]) },

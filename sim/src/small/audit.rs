@@ -59,14 +59,14 @@ impl Cluster {
                 "one-write-per-revision",
                 revision.is_none_or(|revision| revisions.insert(revision)),
                 "{}, but another write has that revision",
-                call.describe(self.now_ns)
+                call.describe(self.now_ns())
             );
             require!(
                 "real_time",
                 "small-write-order",
                 revision.is_none_or(|revision| revision > call.known_revision),
                 "{}, but revision {} was known before",
-                call.describe(self.now_ns),
+                call.describe(self.now_ns()),
                 call.known_revision
             );
             if let (Request::Range(request), Some(Response::Range(range))) = (&call.request, call.response())

@@ -8,7 +8,7 @@ mod hosts;
 mod mishap;
 mod operator;
 mod site;
-mod story;
+pub(super) mod story;
 mod volume;
 
 pub use advice::Help;
@@ -16,9 +16,9 @@ pub use combination::Combination;
 pub use mishap::Mishap;
 pub use volume::Volume;
 
-use super::{Outcome, SmallWorld, Transcript};
+use super::{Keep, Outcome, SmallWorld};
 
 /// Returns the mishaps of the run.
-pub fn run(seed: u64, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
-    SmallWorld::BadDisks.run_script(seed, transcript, story::run)
+pub fn run(seed: u64) -> Outcome<Vec<Mishap>> {
+    SmallWorld::BadDisks.run_script(seed, Keep::Nothing, story::run).outcome
 }

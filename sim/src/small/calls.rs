@@ -1,4 +1,4 @@
-//! The requests of all clients of a small world, with their responses.
+//! The requests of a small world, as their clients see them. The history has what the nodes have seen.
 
 use bytes::Bytes;
 use holdfast_core::boundary::UNREAD_NS;
@@ -6,20 +6,18 @@ use holdfast_core::request::{
     CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
+use holdfast_core::{Credentials, Request, Response, Status, WaiterId};
 
 use super::audit::revision_of_write;
-use super::cluster::{Cluster, Due, RECOVERY_NS};
+use super::cluster::{Cluster, RECOVERY_NS};
 use super::{Outcome, ms, require};
 use crate::describe;
-use crate::world::address_of;
-
-/// The time that a client takes to read if it has stopped reading.
-pub const NEVER: u64 = u64::MAX;
+use crate::world::World;
+pub use crate::world::clients::NEVER;
 
 #[derive(Default)]
 pub struct Calls {
-    /// By waiter.
+    /// By the number of the request, which is also that of its client in the world.
     pub list: Vec<Call>,
     /// The highest revision that a response has shown.
     pub revision: i64,
@@ -52,9 +50,6 @@ pub struct Call {
     pub is_void: bool,
     /// Whether its client has left, or its process has ended.
     pub is_given_up: bool,
-    /// How long its client takes to read a large response, and whether it is doing so.
-    pub reading_ns: u64,
-    pub is_being_read: bool,
 }
 
 pub struct Reply {
@@ -70,11 +65,6 @@ impl Call {
     /// Empty if it has none.
     pub fn user(&self) -> &str {
         if let Credentials::Certificate(user) = &self.credentials { user } else { "" }
-    }
-
-    /// Returns an earlier reply.
-    pub fn answer(&mut self, at_ns: u64, result: Result<Response, Status>) -> Option<Reply> {
-        self.reply.replace(Reply { at_ns, result })
     }
 
     pub fn response(&self) -> Option<&Response> {
@@ -116,14 +106,8 @@ impl Calls {
     pub(super) fn on_process_ended(&mut self, m: usize) {
         for call in self.list.iter_mut().filter(|call| call.member == m) {
             call.is_given_up |= call.reply.is_none();
-            call.is_being_read = false;
         }
     }
-}
-
-/// The index of a call in `Calls::list`.
-pub fn number_of(waiter: WaiterId) -> usize {
-    waiter.0 as u32 as usize
 }
 
 pub fn bytes(text: &str) -> Bytes {
@@ -183,29 +167,31 @@ impl Cluster {
     }
 
     pub(super) fn send_for(&mut self, is_of_load: bool, m: usize, request: Request) -> usize {
-        let number = self.calls.list.len();
-        let has_ports = self.members[m].ports.is_some();
-        let own_client = if has_ports { 16 + (number % 4000) as u16 } else { 0 };
+        let credentials =
+            self.calls.user.map_or(Credentials::None, |user| Credentials::Certificate(user.into()));
+        let World { env, machines, clients, .. } = &mut self.world;
+        let client = clients.add_scripted_client();
+        let number =
+            clients.begin_request(env, machines, client, m, (request.clone(), credentials.clone())) as usize;
+
+        let own_client = if self.members[m].ports.is_some() { 16 + (number % 4000) as u16 } else { 0 };
+        let waiter = WaiterId::of_client(self.calls.client.unwrap_or(own_client), number as u64);
+        env.history.ops[number].waiter = waiter;
+
         self.calls.list.push(Call {
             member: m,
-            waiter: WaiterId::of_client(self.calls.client.unwrap_or(own_client), number as u64),
-            credentials: self
-                .calls
-                .user
-                .map_or(Credentials::None, |user| Credentials::Certificate(user.into())),
+            waiter,
+            credentials,
             request,
-            sent_ns: self.now_ns,
-            admitted_ns: self.now_ns,
+            sent_ns: env.clock.now_ns,
+            admitted_ns: env.clock.now_ns,
             known_revision: self.calls.revision,
             reply: None,
             is_of_load,
             is_void: self.past.is_given_up,
             is_given_up: false,
-            reading_ns: 0,
-            is_being_read: false,
         });
-
-        self.record_call(&self.calls.list[number]);
+        self.set_reading_ns(number, 0);
 
         if self.calls.client.is_some() {
             self.ask_account(number);
@@ -220,17 +206,28 @@ impl Cluster {
             return self.refuse_at_port(number, status);
         }
 
-        let call = &mut self.calls.list[number];
-        call.admitted_ns = self.now_ns;
+        self.calls.list[number].admitted_ns = self.now_ns();
+        let m = self.calls.list[number].member;
+        if self.machine(m).is_serving() {
+            self.world.on_arrive(number as u32);
+        } else {
+            self.members[m].early_calls.push(number);
+        }
+    }
 
-        let input = Input::Client {
-            waiter: call.waiter,
-            credentials: call.credentials.clone(),
-            address: Some(address_of(number as u64)),
-            request: call.request.clone(),
-        };
-        let m = call.member;
-        self.driver(m).accept(input);
+    /// How long the client of a call takes to read a large response.
+    pub fn reading_ns(&self, number: usize) -> u64 {
+        self.world.clients.list[number].reading_ns.expect("each call has one")
+    }
+
+    pub fn set_reading_ns(&mut self, number: usize, reading_ns: u64) {
+        self.world.clients.list[number].reading_ns = Some(reading_ns);
+    }
+
+    pub(super) fn is_being_read(&self, number: usize) -> bool {
+        let op = &self.world.env.history.ops[number];
+        let process = self.machine(op.member).process.as_ref();
+        process.is_some_and(|process| process.run == op.run && process.node.holds_response(op.waiter))
     }
 
     /// Waits for the response to a call.
@@ -238,7 +235,7 @@ impl Cluster {
         self.pass_until(RECOVERY_NS, |cluster| !cluster.calls.list[number].is_open())?;
 
         let call = &self.calls.list[number];
-        require!("no_progress", "small-answered", call.reply.is_some(), "{}", call.describe(self.now_ns));
+        require!("no_progress", "small-answered", call.reply.is_some(), "{}", call.describe(self.now_ns()));
         Ok(call.reply.as_ref().expect("that was required").result.clone())
     }
 
@@ -258,11 +255,11 @@ impl Cluster {
         let result = self.await_reply(number)?;
 
         let call = &self.calls.list[number];
-        let what = || format!("{}; {because}", call.describe(self.now_ns));
+        let what = || format!("{}; {because}", call.describe(self.now_ns()));
         let is_expected = result.as_ref().map(drop).map_err(|status| *status) == expected;
         require!("expect", "small-result", is_expected, "{}, so {expected:?} is expected", what());
 
-        let is_in_time = call.took_ns(self.now_ns) <= within_ns;
+        let is_in_time = call.took_ns(self.now_ns()) <= within_ns;
         require!(
             "timeout",
             "small-result-in-time",
@@ -313,74 +310,46 @@ impl Cluster {
     /// The time for a request that meets no fault. A write at a follower takes two rounds, and each may first wait for
     /// the flush of an earlier one. The rest is for long requests that take several turns.
     pub fn prompt_ns(&self) -> u64 {
-        6 * self.round_ns() + 50 * self.members[0].turn_ns
+        6 * self.round_ns() + 50 * self.plan(0).turn_ns
     }
 
-    pub(super) fn on_reply(
-        &mut self,
-        m: usize,
-        waiter: WaiterId,
-        result: Result<Response, Status>,
-    ) -> Outcome {
-        let number = number_of(waiter);
-        self.record_reply(number, &result);
-        let is_held = self.node(m).holds_response(waiter);
-        let revision = result.as_ref().ok().and_then(Response::header).map_or(0, |header| header.revision);
-
+    pub(super) fn on_reply(&mut self, number: usize) {
+        let response =
+            self.world.env.history.ops[number].response.as_ref().expect("the world has reported it");
         let call = &mut self.calls.list[number];
-        let earlier = call.answer(self.now_ns, result);
-        require!("reply", "small-one-reply", earlier.is_none(), "{} again", call.describe(self.now_ns));
+        call.reply = Some(Reply { at_ns: response.at.at_ns, result: response.result.clone() });
 
         self.calls.write_count += u64::from(revision_of_write(call).is_some());
-        if call.response().is_some() {
-            self.transcript.cover(std::slice::from_ref(&call.request));
-        }
         if !call.is_void {
-            self.calls.revision = self.calls.revision.max(revision);
-        }
-
-        call.is_being_read = is_held;
-        let reading_ns = if call.is_given_up { 0 } else { call.reading_ns };
-        if is_held && reading_ns != NEVER {
-            self.add_to_agenda(reading_ns, Due::ResponseRead { call: number });
-        }
-
-        let call = &self.calls.list[number];
-        if !call.is_of_load || call.error().is_some() {
-            self.trace(|| call.describe(self.now_ns));
+            self.calls.revision = self.calls.revision.max(response.revision().unwrap_or(0));
         }
         self.release_grants(number);
-        self.check_response_budget(number)
     }
 
     /// The client of an open call leaves.
     pub fn abandon(&mut self, number: usize) {
         let call = &mut self.calls.list[number];
-        if call.is_open() {
-            call.is_given_up = true;
-            let Call { member, waiter, .. } = *call;
-            self.driver(member).inputs.push(Input::Abandon { waiter });
-            self.release_grants(number);
+        if !call.is_open() {
+            return;
         }
+        call.is_given_up = true;
+        self.members[call.member].early_calls.retain(|early| *early != number);
+
+        self.world.machines.abandon(&mut self.world.env, call.member, number as u32);
+        self.set_reading_ns(number, 0);
+        self.release_grants(number);
     }
 
+    /// The client of a call reads the rest of its response at once.
     pub(super) fn release_response(&mut self, number: usize) {
-        let call = &mut self.calls.list[number];
-        if std::mem::take(&mut call.is_being_read) {
-            let Call { member, waiter, .. } = *call;
-            self.driver(member).inputs.push(Input::Abandon { waiter });
+        if self.is_being_read(number) {
+            self.world.machines.on_response_sent(&mut self.world.env, number as u32);
         }
     }
 
-    /// Disconnects a client before it has read its response.
-    pub(super) fn drop_response(&mut self, number: usize) {
-        self.calls.list[number].is_given_up |= self.calls.list[number].is_being_read;
-        self.release_response(number);
-    }
-
-    pub(super) fn on_unread_response(&mut self, m: usize, waiter: WaiterId) -> Outcome {
-        let call = &self.calls.list[number_of(waiter)];
-        let held_ns = call.reply.as_ref().map_or(0, |reply| self.now_ns - reply.at_ns);
+    pub(super) fn on_unread_response(&mut self, m: usize, number: usize) -> Outcome {
+        let call = &self.calls.list[number];
+        let held_ns = call.reply.as_ref().map_or(0, |reply| self.now_ns() - reply.at_ns);
         require!(
             "refusal",
             "small-response-had-its-time",
@@ -390,10 +359,7 @@ impl Cluster {
             ms(UNREAD_NS)
         );
 
-        // The server keeps a client that is still receiving.
-        if call.reading_ns == NEVER {
-            self.drop_response(number_of(waiter));
-        }
+        self.calls.list[number].is_given_up |= self.reading_ns(number) == NEVER;
         Ok(())
     }
 }

@@ -3,36 +3,40 @@
 
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Note;
-use holdfast_core::internal::driver::{Driver, ReliableDisk, Setup};
+use holdfast_core::internal::driver::ReliableDisk;
 use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::storage::checkpoint::files::checkpoint_file;
 use holdfast_core::storage::disk::{BLOCK_LEN, DiskOp};
-use holdfast_core::{Instant, Request, Response};
+use holdfast_core::{Request, Response};
 use holdfast_scenarios::Damage;
 
 use super::calls::delete;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, RECOVERY_NS};
-use super::member::Member;
 use super::{Outcome, ms, require};
-use crate::plan::{MS, SECOND};
+use crate::plan::{MS, MemberPlan, SECOND};
 use crate::rng::Rng;
+use crate::world::World;
 use crate::world::boot::recover_disk;
+use crate::world::machines::machine::Machine;
+use crate::world::machines::process::Process;
+use crate::world::machines::storage::Storage;
+use crate::world::stalls::Writes;
 
 /// A checkpoint is due after this much log, which is a few dozen appends. The data is always smaller.
 const DUE_BYTES: u64 = 160 << 10;
 
 const BULK_KEY_COUNT: u64 = 60;
 
-fn configure(member: &mut Member, rng: &mut Rng) {
-    let limits = &mut member.setup.config.limits;
+fn configure(member: &mut MemberPlan, rng: &mut Rng) {
+    let limits = &mut member.limits;
     limits.checkpoint_log_bytes_min = DUE_BYTES;
     limits.checkpoint_piece_bytes_max = rng.log_between(500, 4000) as usize;
     limits.log_tail_bytes_max = 2 << 10;
     limits.work_max = rng.log_between(5, 100) as u32;
 
-    member.setup.options.testing.sizes.record_bytes_max = 1 << 10;
-    member.setup.options.testing.sizes.record_leases_max = 2;
+    member.sizes.record_bytes_max = 1 << 10;
+    member.sizes.record_leases_max = 2;
     member.step_ns = rng.log_between(MS, 30 * MS);
     member.turn_ns = rng.log_between(MS / 20, MS);
 }
@@ -63,7 +67,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
         trial(cluster, m)?;
         cluster.settle("a cluster without faults")?;
-        cluster.members[m].failing_step_count = 0;
+        cluster.machine_mut(m).failing_step_count = 0;
     }
 
     // The files follow the data again after the next two checkpoints, and after the pause that follows a failure.
@@ -128,7 +132,7 @@ fn count_notes(cluster: &Cluster, m: usize, since_ns: u64, is_counted: fn(&Note)
 
 /// Waits for the next note of a kind.
 fn await_note(cluster: &mut Cluster, m: usize, what: &str, is_awaited: fn(&Note) -> bool) -> Outcome {
-    let since_ns = cluster.now_ns + 1;
+    let since_ns = cluster.now_ns() + 1;
     let has_happened = cluster.pass_until(RECOVERY_NS, |it| count_notes(it, m, since_ns, is_awaited) > 0)?;
     require!(
         "no_progress",
@@ -146,14 +150,12 @@ fn await_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// Waits until a member has written a few slices of a file, and then holds up its disk while `work` runs.
 fn hold_slices(cluster: &mut Cluster, m: usize, work: impl FnOnce(&mut Cluster) -> Outcome) -> Outcome {
-    let is_writing =
-        |cluster: &Cluster| cluster.members[m].driver.as_ref().is_some_and(|it| it.checkpoints.is_writing());
-    cluster.pass_until(RECOVERY_NS, is_writing)?;
-    cluster.pass_up_to(10 * cluster.members[m].step_ns)?;
+    cluster.pass_until(RECOVERY_NS, |cluster| cluster.storage(m).checkpoints.is_writing())?;
+    cluster.pass_up_to(10 * cluster.plan(m).step_ns)?;
 
-    let usual_ns = std::mem::replace(&mut cluster.members[m].step_ns, 1000 * SECOND);
+    cluster.world.stall_disk(m, Writes::Checkpoint);
     work(cluster)?;
-    cluster.members[m].step_ns = usual_ns;
+    cluster.world.release_disk(m);
     Ok(())
 }
 
@@ -161,7 +163,7 @@ fn may_restart(cluster: &mut Cluster, m: usize) -> Outcome {
     if cluster.rng.chance(0.7) {
         return Ok(());
     }
-    cluster.pass_up_to(20 * cluster.members[m].step_ns)?;
+    cluster.pass_up_to(20 * cluster.plan(m).step_ns)?;
     if cluster.rng.chance(0.5) {
         cluster.kill(m)
     } else {
@@ -172,7 +174,7 @@ fn may_restart(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// A checkpoint that hangs holds up no request.
 fn hold_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     hold_slices(cluster, m, |cluster| work_between_slices(cluster, m))?;
 
     cluster.check_load(since_ns, &[], 2 * SECOND, "only a checkpoint is slow")?;
@@ -181,7 +183,7 @@ fn hold_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// The leader goes on writing and compacting while it sends its state, or another member takes over.
 fn hold_snapshot(cluster: &mut Cluster, m: usize) -> Outcome {
-    if cluster.members.len() == 1 {
+    if cluster.size() == 1 {
         return hold_checkpoint(cluster, m);
     }
     cluster.kill(m);
@@ -204,7 +206,7 @@ fn hold_snapshot(cluster: &mut Cluster, m: usize) -> Outcome {
         Ok(())
     })?;
 
-    cluster.members[m].failing_step_count = u32::from(cluster.rng.chance(0.2));
+    cluster.machine_mut(m).failing_step_count = u32::from(cluster.rng.chance(0.2));
     may_restart(cluster, m)
 }
 
@@ -212,10 +214,10 @@ fn hold_snapshot(cluster: &mut Cluster, m: usize) -> Outcome {
 fn fail_checkpoints(cluster: &mut Cluster, m: usize) -> Outcome {
     const FULL_NS: u64 = 3 * SECOND;
     hold_slices(cluster, m, |cluster| {
-        cluster.members[m].failing_step_count = u32::MAX;
+        cluster.machine_mut(m).failing_step_count = u32::MAX;
         Ok(())
     })?;
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     cluster.pass(FULL_NS)?;
 
     let failure_count =
@@ -228,7 +230,7 @@ fn fail_checkpoints(cluster: &mut Cluster, m: usize) -> Outcome {
         ms(FULL_NS)
     );
 
-    cluster.members[m].failing_step_count = 0;
+    cluster.machine_mut(m).failing_step_count = 0;
     may_restart(cluster, m)?;
     let interval_ns = cluster.load.interval_ns.replace(300 * MS);
     await_checkpoint(cluster, m)?;
@@ -241,9 +243,9 @@ fn scrub(cluster: &mut Cluster, m: usize, slice_count: u64) -> Outcome<Vec<Strin
     let mut reported = Vec::new();
     for _ in 0..slice_count {
         let chunk_bytes = cluster.rng.log_between(2 << 10, 64 << 10);
-        let Member { driver: Some(driver), disk, .. } = &mut cluster.members[m] else { break };
-        reported.extend(driver.scrub_log(disk, chunk_bytes));
-        reported.extend(driver.scrub_checkpoints(disk, chunk_bytes));
+        let World { env, machines, .. } = &mut cluster.world;
+        reported.extend(machines.scrub_log_chunk(env, m, chunk_bytes));
+        reported.extend(machines.scrub_checkpoint_chunk(env, m, chunk_bytes));
         cluster.pass_up_to(10 * MS)?;
     }
     reported.dedup();
@@ -254,7 +256,7 @@ fn scrub_intact_files(cluster: &mut Cluster, m: usize) -> Outcome {
     let reported = scrub(cluster, m, 500)?;
 
     // A power failure can bring back a damaged checkpoint that was removed.
-    let is_right = reported.is_empty() || cluster.members[m].disk.counts.damaged > 0;
+    let is_right = reported.is_empty() || cluster.machine(m).disk.counts.damaged > 0;
     require!("scrub", "scrub-accuses-no-intact-file", is_right, "m{m} reports {reported:?}");
     Ok(())
 }
@@ -263,18 +265,20 @@ fn scrub_intact_files(cluster: &mut Cluster, m: usize) -> Outcome {
 fn damage_at_rest(
     cluster: &mut Cluster,
     m: usize,
-    choose: fn(&mut Rng, &Driver) -> (String, u64),
+    choose: fn(&mut Rng, &Storage) -> (String, u64),
 ) -> Outcome {
     await_checkpoint(cluster, m)?;
     cluster.pass_up_to(SECOND)?;
     let interval_ns = cluster.load.interval_ns.take();
     cluster.pass(2 * HEARTBEAT_NS)?;
-    cluster.pass_until(RECOVERY_NS, |it| it.node(m).holdings(Instant(it.now_ns)).0.is_empty())?;
+    cluster.pass_until(RECOVERY_NS, |it| it.holdings(m).is_empty())?;
 
-    let Member { driver: Some(driver), disk, .. } = &mut cluster.members[m] else { return Ok(()) };
-    let (file, position) = choose(&mut cluster.rng, driver);
+    let Machine { process: Some(Process { storage, .. }), disk, .. } = &mut cluster.world.machines[m] else {
+        return Ok(());
+    };
+    let (file, position) = choose(&mut cluster.rng, storage);
     let is_older_checkpoint =
-        driver.checkpoints.indexes().next().map(checkpoint_file).as_ref() == Some(&file);
+        storage.checkpoints.indexes().next().map(checkpoint_file).as_ref() == Some(&file);
     let offset = position % disk.length(&file).expect("the member knows its files");
     if file.ends_with(".ckpt") && cluster.rng.chance(0.4) {
         let head = disk.read_part(&file, 0, offset).expect("the file is longer");
@@ -309,14 +313,14 @@ fn damage_at_rest(
 fn check_repaired(cluster: &mut Cluster, m: usize, reported: &[String]) -> Outcome {
     cluster.pass(2 * HEARTBEAT_NS)?;
     let is_repairing = |cluster: &Cluster| {
-        let holdings = cluster.node(m).holdings(Instant(cluster.now_ns)).0;
+        let holdings = cluster.holdings(m);
         holdings.iter().any(|(name, _)| ["damaged log", "unfinished checkpoint"].contains(name))
     };
     cluster.pass_until(RECOVERY_NS, |cluster| !is_repairing(cluster))?;
     cluster.pass(2 * HEARTBEAT_NS)?;
 
     let Response::Status(status) = cluster.succeed(m, Request::Status, "it runs")? else { unreachable!() };
-    let recovered = recover_disk(&cluster.members[m].disk, STATE_VERSION);
+    let recovered = recover_disk(&cluster.machine(m).disk, STATE_VERSION);
     let skipped = recovered.map(|recovered| recovered.found.map(|found| found.skipped));
     let is_intact = matches!(&skipped, Ok(Some(skipped)) if skipped.is_empty());
     let again = scrub(cluster, m, 100)?;
@@ -347,9 +351,9 @@ fn start_with_damage(cluster: &mut Cluster, m: usize) -> Outcome {
         return Ok(());
     }
 
-    let newest = cluster.driver(m).checkpoints.indexes().max().expect("it has written two");
+    let newest = cluster.storage(m).checkpoints.indexes().max().expect("it has written two");
     cluster.kill(m);
-    cluster.members[m].disk.damage(&checkpoint_file(newest), 0, Damage::Bit(0));
+    cluster.machine_mut(m).disk.damage(&checkpoint_file(newest), 0, Damage::Bit(0));
     cluster.start(m)?;
     await_checkpoint(cluster, m)?;
     check_fallback(cluster, m)
@@ -357,13 +361,12 @@ fn start_with_damage(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// "One checkpoint is damaged: the member starts from the other one, if its log reaches back to that" (guarantees.md).
 fn check_fallback(cluster: &Cluster, m: usize) -> Outcome {
-    let Member { driver: Some(driver), disk, setup, .. } = &cluster.members[m] else { return Ok(()) };
-    let indexes: Vec<_> = driver.checkpoints.indexes().collect();
+    let indexes: Vec<_> = cluster.storage(m).checkpoints.indexes().collect();
     let (&[older, newer], false) = (&indexes[..], may_have_gap(cluster, m)) else { return Ok(()) };
 
-    let mut disk = disk.clone();
+    let mut disk = cluster.machine(m).disk.clone();
     disk.damage(&checkpoint_file(newer), 0, Damage::Bit(0));
-    let refusal = Driver::start(&disk, setup, 1, Instant(0)).err();
+    let refusal = cluster.world.refusal_of(m, &disk);
     require!(
         "recovery",
         "checkpoint-has-a-fallback",
@@ -376,7 +379,7 @@ fn check_fallback(cluster: &Cluster, m: usize) -> Outcome {
 /// A member that is cut off has entries that are not committed. Its repair must keep those too.
 fn damage_log_without_quorum(cluster: &mut Cluster, m: usize) -> Outcome {
     let leader = cluster.settle("a cluster without faults")?;
-    if cluster.members.len() == 1 {
+    if cluster.size() == 1 {
         return damage_log(cluster, m);
     }
     cluster.network.silenced.insert(leader);
@@ -384,10 +387,9 @@ fn damage_log_without_quorum(cluster: &mut Cluster, m: usize) -> Outcome {
     cluster.send(leader, put);
     cluster.pass(HEARTBEAT_NS)?;
 
-    let Member { driver: Some(driver), disk, .. } = &mut cluster.members[leader] else { return Ok(()) };
-    let oldest = driver.layout.files().next().expect("it has a log");
-    let newest = driver.layout.files().last().expect("it has a log");
-    disk.damage(if cluster.rng.chance(0.3) { &oldest } else { &newest }, 10, Damage::Bit(3));
+    let files: Vec<String> = cluster.storage(leader).layout.files().collect();
+    let file = if cluster.rng.chance(0.3) { files.first() } else { files.last() };
+    cluster.machine_mut(leader).disk.damage(file.expect("it has a log"), 10, Damage::Bit(3));
 
     let reported = scrub(cluster, leader, 150)?;
     cluster.heal();
@@ -396,17 +398,17 @@ fn damage_log_without_quorum(cluster: &mut Cluster, m: usize) -> Outcome {
 }
 
 fn damage_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
-    damage_at_rest(cluster, m, |rng, driver| {
-        let indexes: Vec<_> = driver.checkpoints.indexes().collect();
+    damage_at_rest(cluster, m, |rng, storage| {
+        let indexes: Vec<_> = storage.checkpoints.indexes().collect();
         (checkpoint_file(*rng.pick(&indexes)), rng.next())
     })
 }
 
 /// The damage is in the header of a segment, in its first frame, or in the last frame of the log.
 fn damage_log(cluster: &mut Cluster, m: usize) -> Outcome {
-    damage_at_rest(cluster, m, |rng, driver| {
-        let append = driver.flushed.as_ref().expect("it has written its log");
-        let files: Vec<String> = driver.layout.files().collect();
+    damage_at_rest(cluster, m, |rng, storage| {
+        let append = &storage.last_append;
+        let files: Vec<String> = storage.layout.files().collect();
         match rng.below(3) {
             0 => (rng.pick(&files).clone(), 10),
             1 => (rng.pick(&files).clone(), BLOCK_LEN + 10),
@@ -418,22 +420,22 @@ fn damage_log(cluster: &mut Cluster, m: usize) -> Outcome {
 /// The log reaches back to the older of two checkpoints, and a checkpoint costs no more than the log that it replaces.
 fn check_proportions(cluster: &mut Cluster, m: usize) -> Outcome {
     await_checkpoint(cluster, m)?;
-    if cluster.members[m].disk.counts.damaged == 0 {
+    if cluster.machine(m).disk.counts.damaged == 0 {
         check_fallback(cluster, m)?;
     }
 
-    let member = &cluster.members[m];
-    let Member { driver: Some(driver), written, .. } = member else { return Ok(()) };
+    let member = cluster.plan(m);
+    let storage = cluster.storage(m);
+    let Machine { disk, appended_bytes, .. } = cluster.machine(m);
 
     // Under load, the log also grows while a checkpoint is written.
     let checkpoint_bytes =
-        driver.checkpoints.indexes().filter_map(|it| member.disk.length(&checkpoint_file(it))).max();
-    let slice_count =
-        checkpoint_bytes.unwrap_or(0) / member.setup.config.limits.checkpoint_piece_bytes_max as u64 + 5;
+        storage.checkpoints.indexes().filter_map(|it| disk.length(&checkpoint_file(it))).max();
+    let slice_count = checkpoint_bytes.unwrap_or(0) / member.limits.checkpoint_piece_bytes_max as u64 + 5;
     let append_count = (slice_count * (member.step_ns + member.turn_ns) + 2 * HEARTBEAT_NS) / (15 * MS);
     let interval_bytes = DUE_BYTES + append_count * BLOCK_LEN;
-    let bytes_max = 2 * interval_bytes + 2 * Setup::LAYOUT.segment_bytes;
-    let log_bytes = driver.layout.bytes();
+    let bytes_max = 2 * interval_bytes + 2 * member.layout.segment_bytes;
+    let log_bytes: u64 = storage.layout.files().filter_map(|file| disk.length(&file)).sum();
     require!(
         "memory",
         "checkpoint-frees-the-log",
@@ -442,14 +444,13 @@ fn check_proportions(cluster: &mut Cluster, m: usize) -> Outcome {
     );
 
     // Each trial may add a few: for repairs, snapshots and restarts.
-    let count_max = written.log_bytes / DUE_BYTES + 8;
-    let count = written.checkpoint_count;
+    let count_max = appended_bytes / DUE_BYTES + 8;
+    let count = cluster.members[m].checkpoint_count;
     require!(
         "busy",
         "checkpoint-only-when-due",
         count <= count_max,
-        "m{m} begins {count} checkpoints for {} bytes of log, and one is due after {DUE_BYTES}",
-        written.log_bytes
+        "m{m} begins {count} checkpoints for {appended_bytes} bytes of log, and one is due after {DUE_BYTES}"
     );
     Ok(())
 }

@@ -4,7 +4,7 @@
 use holdfast_core::base::LeaseId;
 use holdfast_core::internal::clients::ClientSelector;
 use holdfast_core::request::LeaseGrantRequest;
-use holdfast_core::{Instant, Request, Response, Status};
+use holdfast_core::{Request, Response, Status};
 
 use super::calls::{delete, get};
 use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
@@ -46,12 +46,12 @@ pub fn block_client(cluster: &mut Cluster, m: usize) -> Outcome {
     let is_ended_early = cluster.rng.chance(0.3);
     let seconds = if is_ended_early { 3600 } else { 1 };
 
-    let end_ns = cluster.now_ns + SECOND;
-    let now = Instant(cluster.now_ns);
+    let end_ns = cluster.now_ns() + SECOND;
+    let now = cluster.instant(m);
     cluster.ports(m).rules.blocks.add(now, client.clone(), seconds).expect("it is the only block");
 
     cluster.expect_of(GREEDY_CLIENT, m, Request::Status, (Ok(()), "an operator needs it to end a block"))?;
-    while cluster.now_ns < end_ns {
+    while cluster.now_ns() < end_ns {
         let [blocked, other] = [(); 2].map(|()| cluster.draw_call());
         cluster.expect_of(GREEDY_CLIENT, m, blocked, (Err(Status::PermissionDenied), "it is blocked"))?;
         cluster.expect_of(MODEST_CLIENT, m, other, (Ok(()), "another client is blocked"))?;

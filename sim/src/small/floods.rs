@@ -8,6 +8,7 @@ use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::memory::{PAGE_COUNT, Site, page};
 use super::{Outcome, require};
 use crate::plan::{MS, SECOND};
+use crate::world::stalls::Writes;
 
 pub const MODEST_CLIENT: u16 = 1;
 pub const FIRST_GREEDY_CLIENT: u16 = 2;
@@ -30,7 +31,7 @@ impl Cluster {
             "floods-modest-call-passes",
             waiting_count >= flood.len() / 3,
             "{}, when only {waiting_count} of the {} calls of a flood are left",
-            self.calls.list[modest].describe(self.now_ns),
+            self.calls.list[modest].describe(self.now_ns()),
             flood.len()
         );
         Ok(())
@@ -77,7 +78,7 @@ pub fn list_on_one_connection(cluster: &mut Cluster, site: Site) -> Outcome {
     const READING_NS: u64 = 30 * MS;
     let send_list = |cluster: &mut Cluster, client, number| {
         let number = cluster.send_as(client, site.m, Request::Range(list(&page(number % PAGE_COUNT))));
-        cluster.calls.list[number].reading_ns = READING_NS;
+        cluster.set_reading_ns(number, READING_NS);
         number
     };
     let flood: Vec<usize> =
@@ -128,21 +129,20 @@ pub fn write_without_a_break(cluster: &mut Cluster, site: Site) -> Outcome {
     const OPEN_COUNT: usize = 100;
     const SLOW_NS: u64 = 40 * MS;
 
-    let flush_times: Vec<u64> = cluster.members.iter().map(|member| member.flush_ns).collect();
-    cluster.members.iter_mut().for_each(|member| member.flush_ns = SLOW_NS);
+    let flush_times: Vec<u64> = cluster.running().map(|m| cluster.set_flush_ns(m, SLOW_NS)).collect();
 
     // The deletion of a key that does not exist passes the log, and takes no space.
     let send =
         |it: &mut Cluster| it.send_as(FIRST_GREEDY_CLIENT, site.m, Request::DeleteRange(delete("absent")));
     let mut flood: Vec<usize> = (0..OPEN_COUNT).map(|_| send(cluster)).collect();
-    let end_ns = cluster.now_ns + REQUEST_NS + SECOND;
-    while cluster.now_ns < end_ns {
+    let end_ns = cluster.now_ns() + REQUEST_NS + SECOND;
+    while cluster.now_ns() < end_ns {
         cluster.expect_served(&[flood.remove(0)])?;
         flood.push(send(cluster));
     }
 
-    for (member, flush_ns) in cluster.members.iter_mut().zip(flush_times) {
-        member.flush_ns = flush_ns;
+    for (m, flush_ns) in flush_times.into_iter().enumerate() {
+        cluster.set_flush_ns(m, flush_ns);
     }
     cluster.expect_served(&flood)
 }
@@ -152,8 +152,7 @@ pub fn write_without_a_break(cluster: &mut Cluster, site: Site) -> Outcome {
 pub fn write_while_disks_pause(cluster: &mut Cluster, site: Site) -> Outcome {
     const PAUSE_NS: u64 = 700 * MS;
 
-    let flush_times: Vec<u64> = cluster.members.iter().map(|member| member.flush_ns).collect();
-    cluster.members.iter_mut().for_each(|member| member.flush_ns = 1000 * PAUSE_NS);
+    cluster.running().for_each(|m| cluster.world.stall_disk(m, Writes::Log));
 
     let is_everywhere = cluster.rng.chance(0.5);
     let members = if is_everywhere { cluster.running().collect() } else { vec![site.m] };
@@ -162,9 +161,7 @@ pub fn write_while_disks_pause(cluster: &mut Cluster, site: Site) -> Outcome {
 
     let modest = cluster.send_modest_puts(site.m);
     cluster.pass(MS)?;
-    for (member, flush_ns) in cluster.members.iter_mut().zip(flush_times) {
-        member.flush_ns = flush_ns;
-    }
+    cluster.running().for_each(|m| cluster.world.release_disk(m));
 
     cluster.expect_modest_served(&modest)?;
     cluster.expect_served(&flood)

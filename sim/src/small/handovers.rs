@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::EtcdDifference;
-use holdfast_core::{Input, Request, Status};
+use holdfast_core::{Request, Status};
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, REQUEST_NS};
 use super::{Outcome, ms, require};
@@ -41,7 +41,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         let (name, step) = *cluster.rng.pick(&STEPS);
         let leader = cluster.settle("a cluster without faults")?;
         cluster.pass(ELECTION_NS + SECOND / 2)?;
-        let since_ns = cluster.now_ns;
+        let since_ns = cluster.now_ns();
         let earlier_count = cluster.election_count();
 
         cluster.log(|| format!("the operator tries {name}"));
@@ -63,7 +63,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         );
 
         cluster.heal();
-        for m in absent.into_iter().filter(|m| cluster.members[*m].driver.is_none()).collect::<Vec<_>>() {
+        for m in absent.into_iter().filter(|m| cluster.machine(*m).process.is_none()).collect::<Vec<_>>() {
             cluster.start(m)?;
         }
     }
@@ -89,7 +89,7 @@ fn await_successor(cluster: &mut Cluster, number: usize, successors: &[usize], w
         "handover-has-a-leader",
         leader.is_some_and(|leader| successors.contains(&leader)),
         "{}, but {leader:?} leads, and not one of {successors:?}",
-        cluster.calls.list[number].describe(cluster.now_ns)
+        cluster.calls.list[number].describe(cluster.now_ns())
     );
     Ok(())
 }
@@ -171,7 +171,7 @@ fn hand_over_to_unwilling_voters(cluster: &mut Cluster, leader: usize) -> Outcom
     let unwilling: Vec<usize> =
         others(cluster, &[leader]).into_iter().filter(|m| Some(*m) != willing).collect();
     let tell = |cluster: &mut Cluster, difference| {
-        unwilling.iter().for_each(|m| cluster.driver(*m).inputs.push(Input::ComparedWithEtcd(difference)));
+        unwilling.iter().for_each(|m| cluster.world.set_etcd_difference(*m, difference));
     };
 
     tell(cluster, Some(EtcdDifference::Members));
@@ -197,7 +197,7 @@ fn hand_over_alone(cluster: &mut Cluster, leader: usize) -> Outcome<Cost> {
     let is_leader = cluster.node(leader).gauges().is_leader;
     let result = cluster.call(leader, Request::HandOver)?;
     let took_ns =
-        cluster.calls.list.iter().rfind(|call| !call.is_of_load).map_or(0, |it| it.took_ns(cluster.now_ns));
+        cluster.calls.list.iter().rfind(|call| !call.is_of_load).map_or(0, |it| it.took_ns(cluster.now_ns()));
     let has_stepped_down = !cluster.node(leader).gauges().is_leader;
     require!(
         "handover",
@@ -217,7 +217,7 @@ fn hand_over_alone(cluster: &mut Cluster, leader: usize) -> Outcome<Cost> {
 fn abandon_handover(cluster: &mut Cluster, leader: usize) -> Outcome<Cost> {
     let unwilling = others(cluster, &[leader]);
     let tell = |cluster: &mut Cluster, difference| {
-        unwilling.iter().for_each(|m| cluster.driver(*m).inputs.push(Input::ComparedWithEtcd(difference)));
+        unwilling.iter().for_each(|m| cluster.world.set_etcd_difference(*m, difference));
     };
 
     tell(cluster, Some(EtcdDifference::Members));
@@ -238,7 +238,7 @@ fn hand_over_while_cut_off(cluster: &mut Cluster, leader: usize) -> Outcome<Cost
     cluster.pass(4 * ELECTION_NS)?;
 
     let call = &cluster.calls.list[number];
-    let what = call.describe(cluster.now_ns);
+    let what = call.describe(cluster.now_ns());
     require!(
         "handover",
         "handover-knows-its-successor",

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::Outcome;
 use super::audit::revision_of_write;
 use super::cluster::Cluster;
+use crate::{checks, replay};
 
 /// What has happened to the history of a cluster.
 #[derive(Default)]
@@ -18,8 +19,31 @@ pub struct Past {
 }
 
 impl Cluster {
+    /// Compares the history so far with the model, and ends the checks that follow each member. They know only one log,
+    /// and expect each member to have all that it has flushed.
+    pub(super) fn end_checks(&mut self) {
+        if std::mem::replace(&mut self.world.checks.have_ended, true) {
+            return;
+        }
+        let env = &mut self.world.env;
+        env.history.end = env.moment();
+        env.history.ids = self.world.machines.ids();
+        let recovery_since = env.history.recovery_since;
+        if recovery_since.at_ns == 0 {
+            env.history.recovery_since = env.history.end;
+        }
+
+        let checked = checks::history::check(&env.history);
+        match replay::check_digests(&env.history, env.plan.seed).and(checked) {
+            Ok(checked) => self.checked = checked,
+            Err(violation) => drop(env.failed.get_or_insert(violation)),
+        }
+        env.history.recovery_since = recovery_since;
+    }
+
     /// From now on, a member may stop, refuse to start, or have other data. It must still not serve such data.
     pub fn mark_bad(&mut self, m: usize) {
+        self.end_checks();
         self.members[m].is_bad = true;
         self.past.bad_disks.insert(m);
     }
@@ -27,7 +51,7 @@ impl Cluster {
     /// Demands of a member again that it agrees with the others.
     pub fn mark_intact(&mut self, m: usize) {
         let was_bad = std::mem::take(&mut self.members[m].is_bad);
-        let gauges = self.members[m].node().map(|node| node.gauges());
+        let gauges = self.machine(m).node().map(|node| node.gauges());
         if let Some(gauges) = gauges.filter(|gauges| was_bad && gauges.is_leader) {
             self.leaders.insert(gauges.term, m);
         }
@@ -35,6 +59,7 @@ impl Cluster {
 
     /// Judges what clients have seen so far. What they see from now on does not count.
     pub fn give_up_history(&mut self) -> Outcome {
+        self.end_checks();
         self.audit()?;
         self.log(|| "the guarantees do not cover what follows".to_owned());
         self.past.is_given_up = true;

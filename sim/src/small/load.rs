@@ -5,8 +5,9 @@ use holdfast_core::request::{DeleteRangeRequest, LeaseGrantRequest, RequestOp, T
 use holdfast_core::{Request, Response};
 
 use super::calls::{Call, Calls, bytes, get, list};
-use super::cluster::{Cluster, Due, HEARTBEAT_NS, REQUEST_NS};
+use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::{Outcome, ms, require};
+use crate::world::event::{Cue, Event};
 
 /// All keys of the load begin with it.
 pub const PREFIX: &str = "load/";
@@ -36,14 +37,13 @@ impl Cluster {
 
     pub(super) fn send_load(&mut self) {
         let Some(interval_ns) = self.load.interval_ns else {
-            return self.add_to_agenda(HEARTBEAT_NS, Due::Load);
+            return self.world.env.clock.schedule_after(HEARTBEAT_NS, Event::Cue(Cue::Load));
         };
         let after_ns = self.rng.below(2 * interval_ns);
-        self.add_to_agenda(after_ns, Due::Load);
+        self.world.env.clock.schedule_after(after_ns, Event::Cue(Cue::Load));
 
         let m = self.rng.below(self.members.len() as u64) as usize;
-        let is_serving = self.members[m].driver.as_ref().is_some_and(|driver| driver.is_serving);
-        if is_serving && !self.load.spared.contains(&m) {
+        if self.machine(m).is_serving() && !self.load.spared.contains(&m) {
             let request = self.draw_request();
             self.send_for(true, m, request);
         }
@@ -56,10 +56,10 @@ impl Cluster {
             *first_open += 1;
         }
 
-        let Some(call) = list.get(*first_open) else { return Ok(()) };
-        let since_ns = call.sent_ns.max(self.members[call.member].resumes_ns);
-        let is_in_time = self.now_ns <= since_ns + REQUEST_NS + 3 * HEARTBEAT_NS;
-        require!("timeout", "small-call-ends", is_in_time, "{}", call.describe(self.now_ns));
+        let Some(call) = self.calls.list.get(self.calls.first_open) else { return Ok(()) };
+        let since_ns = call.sent_ns.max(self.machine(call.member).paused_until_ns);
+        let is_in_time = self.now_ns() <= since_ns + REQUEST_NS + 3 * HEARTBEAT_NS;
+        require!("timeout", "small-call-ends", is_in_time, "{}", call.describe(self.now_ns()));
         Ok(())
     }
 
@@ -96,10 +96,10 @@ impl Cluster {
     pub fn check_load(&self, since_ns: u64, excused: &[usize], within_ns: u64, because: &str) -> Outcome {
         for call in self.load_since(since_ns).filter(|call| !excused.contains(&call.member)) {
             let has_lost_lease = matches!(call.response(), Some(Response::LeaseKeepAlive { ttl: 0, .. }));
-            let what = || format!("{}; {because}", call.describe(self.now_ns));
+            let what = || format!("{}; {because}", call.describe(self.now_ns()));
             require!("refusal", "small-load-served", call.error().is_none() && !has_lost_lease, "{}", what());
 
-            let is_in_time = call.is_given_up || call.took_ns(self.now_ns) <= within_ns;
+            let is_in_time = call.is_given_up || call.took_ns(self.now_ns()) <= within_ns;
             require!(
                 "timeout",
                 "small-load-in-time",

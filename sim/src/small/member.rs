@@ -1,44 +1,24 @@
-//! A machine with its disk, and the process that runs on it.
+//! Starts and ends the processes of a small world, and judges what they report.
 
-use holdfast_core::base::MemberId;
+use holdfast_core::base::Lsn;
 use holdfast_core::boundary::{Eviction, Halt, Note};
-use holdfast_core::internal::driver::{Append, Driver, Setup};
 use holdfast_core::verdict::Verdict;
-use holdfast_core::{Effect, Input, Instant, Node};
 
-use super::calls::number_of;
-use super::cluster::{Cluster, Due, HEARTBEAT_NS, LEDGER_NS, TimedNote};
-use super::connections::Connections;
+use super::cluster::{Cluster, LEDGER_NS, TimedNote};
 use super::ports::Ports;
-use super::schedule::Task;
 use super::{Outcome, require};
-use crate::describe::member_id;
-use crate::disk::SimDisk;
-use crate::plan::MS;
-use crate::record::Class;
-use crate::world::true_ms;
+use crate::world::World;
+use crate::world::environment::op_of;
+use crate::world::event::{Cue, Event};
+use crate::world::faults::pauses::pause;
+use crate::world::machines::storage::Storage;
+use crate::world::observations::Observation;
 
-/// A member that asks for so many turns in a row, and does nothing in them, is in a loop.
-const VAIN_TURNS_MAX: u32 = 100;
-
+/// What a script knows about the member on a machine.
+#[derive(Default)]
 pub struct Member {
-    pub setup: Setup,
-    pub disk: SimDisk,
-    pub driver: Option<Driver>,
     /// `None`: it has no memory limit, and all calls go straight to its node.
     pub ports: Option<Ports>,
-    /// The longest time for a flush of the log, for a step of a checkpoint, and for a turn.
-    pub flush_ns: u64,
-    pub step_ns: u64,
-    pub turn_ns: u64,
-    /// That for a write of the ledger, if it differs from a flush.
-    pub ledger_ns: Option<u64>,
-    /// The next steps of checkpoints that fail.
-    pub failing_step_count: u32,
-    /// It loses power before it performs the next effect of this kind.
-    pub fatal_effect: Option<fn(&Effect) -> bool>,
-    /// How far its wall clock is ahead of the true time.
-    pub clock_ahead_ms: i64,
     /// Whether an operator has requested its removal.
     pub is_removed: bool,
     /// Whether its directory has had a mishap, so that it may belong to any history.
@@ -47,15 +27,11 @@ pub struct Member {
     pub exit: Option<Exit>,
     /// Whether its last process has received an introduction.
     pub has_met_another: bool,
-    /// The last append that any of its processes has flushed.
-    pub last_append: Option<Append>,
-    pub written: Written,
-    pub run_count: u64,
     pub started_ns: u64,
-    /// When its last pause ends.
-    pub resumes_ns: u64,
-    pub(super) connections: Connections,
-    timers: Timers,
+    /// The checkpoints that all its processes have begun.
+    pub checkpoint_count: u64,
+    /// The calls that wait until it serves clients.
+    pub(super) early_calls: Vec<usize>,
 }
 
 pub enum Exit {
@@ -66,296 +42,183 @@ pub enum Exit {
     Unreadable,
 }
 
-/// What all processes of a member have written to its disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Written {
-    /// In whole blocks.
-    pub log_bytes: u64,
-    pub checkpoint_count: u64,
-}
-
-/// What the current process of a member waits for.
-#[derive(Default)]
-struct Timers {
-    tick_ns: u64,
-    /// Its next turn cannot begin earlier.
-    idle_ns: u64,
-    flush: Option<Write>,
-    step: Option<Write>,
-    ledger: Option<Write>,
-    vain_turn_count: u32,
-}
-
-/// A write in progress. Its end follows the speed of the disk, which a script may change meanwhile.
-#[derive(Clone, Copy)]
-struct Write {
-    began_ns: u64,
-    /// Of the longest time.
-    share: f64,
+/// A process that serves clients has received the introduction of another one that does.
+pub struct Meeting {
+    pub at_ns: u64,
+    pub from: usize,
+    pub to: usize,
+    /// The last durable frame of the sender when it introduced itself.
+    pub frame: Lsn,
 }
 
 impl Member {
-    /// A machine that does not run yet.
-    pub fn new(setup: Setup, disk: SimDisk, flush_ns: u64) -> Member {
-        Member {
-            setup,
-            disk,
-            driver: None,
-            ports: None,
-            flush_ns,
-            step_ns: flush_ns,
-            turn_ns: MS / 20,
-            ledger_ns: None,
-            failing_step_count: 0,
-            fatal_effect: None,
-            clock_ahead_ms: 0,
-            is_removed: false,
-            is_bad: false,
-            exit: None,
-            has_met_another: false,
-            last_append: None,
-            written: Written::default(),
-            run_count: 0,
-            started_ns: 0,
-            resumes_ns: 0,
-            connections: Connections::default(),
-            timers: Timers::default(),
-        }
-    }
-
-    pub fn node(&self) -> Option<&Node> {
-        self.driver.as_ref().map(|driver| &driver.node)
-    }
-
-    pub fn is_serving(&self) -> bool {
-        self.driver.as_ref().is_some_and(|driver| driver.is_serving)
-    }
-
     /// Whether it may stop by itself, or refuse to start.
-    pub(super) fn may_stop(&self) -> bool {
+    fn may_stop(&self) -> bool {
         self.is_removed || self.is_bad
-    }
-
-    /// When its process next has something to do.
-    pub(super) fn next_ns(&self) -> Option<u64> {
-        let driver = self.driver.as_ref()?;
-        let Timers { tick_ns, idle_ns, flush, step, ledger, .. } = self.timers;
-
-        let wake_ns = if driver.inputs.is_empty() { driver.effects.wake_at.map(|at| at.0) } else { Some(0) };
-        let reasons_ns = [wake_ns, self.connections.arrivals.next_ns(), Some(self.connections.upkeep_ns)];
-        let turn_ns = reasons_ns.into_iter().flatten().fold(tick_ns, u64::min).max(idle_ns);
-
-        let writes =
-            [(flush, self.flush_ns), (step, self.step_ns), (ledger, self.ledger_ns.unwrap_or(self.flush_ns))];
-        let ends_ns = writes.into_iter().filter_map(|(write, longest_ns)| Some(write?.end_ns(longest_ns)));
-        Some(ends_ns.fold(turn_ns, u64::min))
-    }
-
-    /// Finishes the writes that have ended by this time.
-    pub fn finish_writes(&mut self, now_ns: u64) {
-        let Member { driver: Some(driver), timers, disk, .. } = self else { return };
-        let has_ended = |write: &mut Option<Write>, longest_ns| {
-            write.take_if(|write| write.end_ns(longest_ns) <= now_ns).is_some()
-        };
-
-        if has_ended(&mut timers.ledger, self.ledger_ns.unwrap_or(self.flush_ns)) {
-            driver.store_ledger(disk);
-        }
-        if has_ended(&mut timers.flush, self.flush_ns) {
-            driver.flush_log(disk);
-            self.last_append = driver.flushed.clone();
-        }
-        if has_ended(&mut timers.step, self.step_ns) {
-            if self.failing_step_count > 0 {
-                self.failing_step_count -= 1;
-                driver.fail_checkpoint_step(disk);
-            } else {
-                driver.finish_checkpoint_step(disk);
-            }
-        }
-    }
-}
-
-impl Write {
-    fn end_ns(self, longest_ns: u64) -> u64 {
-        self.began_ns + (longest_ns as f64 * self.share) as u64
     }
 }
 
 impl Cluster {
     /// Starts a process. Only one that may stop may also refuse to start.
     pub fn start(&mut self, m: usize) -> Outcome {
-        assert!(self.members[m].driver.is_none(), "m{m} is running");
-        let Setup { config, options, .. } = &self.members[m].setup;
-        let (id, quota_bytes) = (member_id(self.id(m)), config.admit.quota_bytes);
-        self.trace(|| {
-            format!(
-                "m{m} ({id}) starts; quota: {quota_bytes:?}, memory limit: {:?}",
-                options.memory_limit_bytes
-            )
-        });
-
-        self.members[m].exit = None;
-        self.members[m].has_met_another = false;
-        self.members[m].started_ns = self.now_ns;
-        let driver = match self.open(m) {
-            Ok(driver) => driver,
-            Err(why) => {
-                self.log_as(Some(m), Class::Start, || format!("m{m} refuses to start: {why}"));
-                let may_refuse = self.members[m].may_stop();
-                require!("recovery", "small-start", may_refuse, "m{m} refuses its directory: {why}");
-                return Ok(());
-            }
-        };
+        assert!(self.machine(m).process.is_none(), "m{m} is running");
+        self.follow_world()?;
+        self.change_links();
 
         let member = &mut self.members[m];
-        member.driver = Some(driver);
-        member.ports = member.setup.options.memory_limit_bytes.map(|_| Ports::new());
-        member.run_count += 1;
-        member.connections = Connections::default();
-        member.timers = Timers { tick_ns: self.now_ns + self.rng.below(HEARTBEAT_NS), ..Timers::default() };
-        self.schedule.spawn(Task::Member(m));
-        self.record_start(m);
-        Ok(())
-    }
+        member.exit = None;
+        member.has_met_another = false;
+        member.started_ns = self.world.env.clock.now_ns;
 
-    /// Errors: why the start is refused.
-    fn open(&mut self, m: usize) -> Result<Driver, String> {
-        let member = &mut self.members[m];
-        let started = Driver::start(&member.disk, &member.setup, self.rng.next(), Instant(self.now_ns));
-        let driver = started.inspect_err(|why| {
-            let is_removed = why.contains("permanently removed");
-            member.exit = Some(if is_removed { Exit::RemovedInOwnData } else { Exit::Unreadable });
-        })?;
-
-        // Before it forces a new cluster, a member asks the others whether they run.
-        let node = &driver.node;
-        let others = self.running().filter(|other| !self.network.is_silent(m, *other));
-        let running = others.map(|other| self.node(other));
-        let running = running.filter(|other| node.counts_as_running(&other.introduction(node.id())));
-        let running: Vec<MemberId> = running.map(Node::id).collect();
-        node.check_forced_start(&running).map_err(|refusal| refusal.to_string())?;
-        Ok(driver)
+        self.world.start(m);
+        if self.machine(m).process.is_some() {
+            self.members[m].ports = self.plan(m).memory_limit_bytes.map(|_| Ports::new());
+            self.schedule.spawn(m);
+        }
+        self.follow_world()
     }
 
     /// Ends a process as a signal does, after it has finished its writes.
     pub fn stop(&mut self, m: usize) {
-        self.members[m].finish_writes(u64::MAX);
-        self.kill(m);
+        self.world.finish_writes(m);
+        self.end_process(m, false, "by its operator");
     }
 
     /// Ends a process. Its machine closes its connections, so the others notice.
     pub fn kill(&mut self, m: usize) {
-        if self.members[m].driver.is_some() {
-            self.log_as(Some(m), Class::Crash, || format!("m{m} ends"));
-            self.end_process(m);
-            self.announce_end(m);
-        }
+        self.end_process(m, false, "by the script");
     }
 
     /// Ends a process and its machine, without a sign for the others.
     pub fn lose_power(&mut self, m: usize) {
-        self.log_as(Some(m), Class::Crash, || format!("m{m} loses power"));
-        self.end_process(m);
-        self.members[m].disk.lose_power();
+        if self.machine(m).process.is_none() {
+            self.log(|| format!("m{m} loses power"));
+            self.machine_mut(m).disk.lose_power();
+        }
+        self.end_process(m, true, "by the script");
     }
 
-    fn end_process(&mut self, m: usize) {
-        if self.members[m].driver.take().is_none() {
-            return;
-        }
-        self.members[m].ports = None;
-        self.schedule.kill(Task::Member(m));
-        self.record_end(m);
-        self.lose_arrivals(m);
-        self.calls.on_process_ended(m);
-        for watcher in self.watchers.iter_mut().filter(|watcher| watcher.member == m) {
-            watcher.on_disconnected();
-        }
-
-        // What it has learned about the others in its last seconds may not be on its disk.
-        let stored_ns = self.now_ns.saturating_sub(LEDGER_NS);
-        self.meetings.retain(|meeting| meeting.to != m || meeting.at_ns <= stored_ns);
+    fn end_process(&mut self, m: usize, is_power_loss: bool, why: &str) {
+        self.change_links();
+        self.world.end_run(m, is_power_loss, why);
+        self.follow_observations().expect("each earlier event was followed, and an end breaks no rule");
     }
 
     /// Freezes a running process for this time.
     pub fn pause(&mut self, m: usize, duration_ns: u64) {
-        self.record_pause(m, duration_ns);
-        self.disturbed_until_ns = self.disturbed_until_ns.max(self.now_ns + duration_ns);
-        self.members[m].resumes_ns = self.members[m].resumes_ns.max(self.now_ns + duration_ns);
-        self.schedule.pause(Task::Member(m));
-        self.add_to_agenda(duration_ns, Due::Resumption { m, run: self.members[m].run_count });
+        let World { env, machines, checks, .. } = &mut self.world;
+        pause(env, machines, checks, m, duration_ns);
+        env.clock.schedule_after(duration_ns, Event::Cue(Cue::Resumption(m)));
+        self.schedule.pause(m);
     }
 
-    pub(super) fn advance_member(&mut self, m: usize) -> Outcome {
-        let now = Instant(self.now_ns);
-        self.members[m].finish_writes(now.0);
-        if now.0 < self.members[m].timers.idle_ns {
-            return Ok(());
-        }
-
-        self.receive(m);
-        if self.members[m].connections.upkeep_ns <= now.0 {
-            self.keep_connected(m)?;
-        }
-
-        let Member { driver: Some(driver), timers, .. } = &mut self.members[m] else { return Ok(()) };
-        let has_tick = timers.tick_ns <= now.0;
-        if has_tick {
-            timers.tick_ns = now.0 + HEARTBEAT_NS;
-        } else if !driver.has_work(now) {
-            return Ok(());
-        }
-
-        self.take_turn(m, has_tick)?;
-        self.record_member(m);
-        self.check_memory(m)?;
-        self.perform_turn(m)?;
-        if has_tick {
-            self.update_account(m, None);
-        }
-        self.follow_account(m)
+    /// The longest time for a flush.
+    pub fn flush_ns(&self, m: usize) -> u64 {
+        self.plan(m).disk.sync_ns.1
     }
 
-    fn take_turn(&mut self, m: usize, has_tick: bool) -> Outcome {
-        let now = Instant(self.now_ns);
-        let member = &mut self.members[m];
-        let Member { driver: Some(driver), timers, disk, .. } = member else { return Ok(()) };
+    /// Returns the earlier one.
+    pub fn set_flush_ns(&mut self, m: usize, flush_ns: u64) -> u64 {
+        self.machine_mut(m).disk.faults.sync_ns = (flush_ns / 2, flush_ns);
+        std::mem::replace(&mut self.plan_mut(m).disk.sync_ns, (flush_ns / 2, flush_ns)).1
+    }
 
-        let has_inputs = has_tick || !driver.inputs.is_empty();
-        driver.inputs.push(Input::WallClock(true_ms(now.0) + member.clock_ahead_ms));
-        self.transcript.cover(&driver.inputs);
-        driver.take_turn(disk, now, has_tick);
-        self.transcript.cover(&driver.effects.list);
-        self.transcript.on_turn(now.0, driver.effects.list.len());
+    /// How far the wall clock of a machine is ahead of the true time.
+    pub fn clock_ahead_ms(&self, m: usize) -> i64 {
+        self.machine(m).journal.ahead_ms
+    }
 
-        timers.idle_ns = now.0 + self.rng.between(member.turn_ns / 2, member.turn_ns);
-        let writes = [
-            (driver.is_flushing(), &mut timers.flush),
-            (driver.is_writing_checkpoint(), &mut timers.step),
-            (driver.is_storing_ledger(), &mut timers.ledger),
-        ];
-        for (_, write) in writes.into_iter().filter(|(is_writing, _)| *is_writing) {
-            write.get_or_insert_with(|| Write { began_ns: now.0, share: 0.5 + self.rng.unit() / 2.0 });
+    pub fn set_clock(&mut self, m: usize, ahead_ms: i64) {
+        self.machine_mut(m).journal.set_clock(ahead_ms);
+    }
+
+    pub fn storage(&self, m: usize) -> &Storage {
+        &self.machine(m).process.as_ref().expect("the script knows that it runs").storage
+    }
+
+    pub fn is_flushing(&self, m: usize) -> bool {
+        self.machine(m).process.as_ref().is_some_and(|process| !process.storage.log_queue.is_idle())
+    }
+
+    /// Reacts to all that has happened since the last call. Errors: the first broken rule, also one of the world.
+    pub(super) fn follow_world(&mut self) -> Outcome {
+        self.follow_observations()?;
+        self.world.env.failed.clone().map_or(Ok(()), Err)
+    }
+
+    fn follow_observations(&mut self) -> Outcome {
+        while let Some(observations) = self.world.env.observations.as_mut().filter(|it| !it.is_empty()) {
+            for (m, observation) in std::mem::take(observations) {
+                self.follow(m, observation)?;
+            }
         }
-
-        let is_vain = !has_inputs && driver.effects.list.is_empty() && driver.node.turn_work().total() == 0;
-        timers.vain_turn_count = if is_vain { timers.vain_turn_count + 1 } else { 0 };
-        let vain_count = timers.vain_turn_count;
-        require!(
-            "busy",
-            "small-vain-turns",
-            vain_count <= VAIN_TURNS_MAX,
-            "m{m} idles for {vain_count} turns"
-        );
         Ok(())
     }
 
-    /// Checks the account of a member against the smallest limit that is at least its own. The manual demands equal
-    /// limits, since a member has to receive all the data that the others have accepted.
-    fn check_memory(&self, m: usize) -> Outcome {
-        let Some(limit_bytes) = self.members[m].setup.options.memory_limit_bytes else { return Ok(()) };
-        let account = self.node(m).memory();
+    fn follow(&mut self, m: usize, observation: Observation) -> Outcome {
+        match observation {
+            Observation::Refusal(why) => return self.on_refusal(m, &why),
+            Observation::Halt(why, verdict) => return self.on_halt(m, &why, *verdict),
+            Observation::End => self.on_end(m),
+            Observation::Turn { has_tick } => return self.on_turn(m, has_tick),
+            Observation::Note(note) => return self.on_note(m, note),
+            Observation::Reply(number) => self.on_reply(number),
+            Observation::Delivery(stream, response) => self.on_watch_response(stream, &response),
+            Observation::Eviction(eviction) => return self.on_eviction(m, eviction),
+            Observation::CheckpointBegun(index) => {
+                self.members[m].checkpoint_count += 1;
+                return self.compare_state(m, index.0);
+            }
+            Observation::Meeting { from, frame } => {
+                let at_ns = self.now_ns();
+                self.members[m].has_met_another = true;
+                self.meetings.extend(frame.map(|frame| Meeting { at_ns, from, to: m, frame }));
+            }
+            Observation::Cue(Cue::Load) => {
+                self.check_time_limit()?;
+                self.send_load();
+            }
+            Observation::Cue(Cue::Resumption(m)) => self.schedule.resume(m),
+        }
+        Ok(())
+    }
+
+    fn on_refusal(&mut self, m: usize, why: &str) -> Outcome {
+        require!("recovery", "small-start", self.members[m].may_stop(), "m{m} refuses its directory: {why}");
+
+        let is_removed = why.contains("permanently removed");
+        self.members[m].exit = Some(if is_removed { Exit::RemovedInOwnData } else { Exit::Unreadable });
+        Ok(())
+    }
+
+    fn on_halt(&mut self, m: usize, why: &Halt, verdict: Verdict) -> Outcome {
+        require!("halt", "small-halt", self.members[m].may_stop(), "m{m} stops: {why}");
+
+        self.members[m].exit = Some(match verdict {
+            Verdict::Stop(_) => Exit::Stopped(verdict),
+            _ => Exit::Removed,
+        });
+        Ok(())
+    }
+
+    fn on_end(&mut self, m: usize) {
+        self.members[m].ports = None;
+        self.members[m].early_calls.clear();
+        self.schedule.kill(m);
+        self.calls.on_process_ended(m);
+        self.note_closed_streams();
+
+        // What it has learned about the others in its last seconds may not be on its disk.
+        let stored_ns = self.now_ns().saturating_sub(LEDGER_NS);
+        self.meetings.retain(|meeting| meeting.to != m || meeting.at_ns <= stored_ns);
+    }
+
+    fn on_turn(&mut self, m: usize, has_tick: bool) -> Outcome {
+        let (Some(node), Some(limit_bytes)) = (self.machine(m).node(), self.plan(m).memory_limit_bytes)
+        else {
+            return Ok(());
+        };
+        let account = node.memory();
         let used_bytes = account.used_bytes();
         require!(
             "memory",
@@ -363,52 +226,27 @@ impl Cluster {
             used_bytes <= limit_bytes,
             "m{m} uses {used_bytes} bytes, with a limit of {limit_bytes}: {account:?}"
         );
-        Ok(())
-    }
 
-    fn perform_turn(&mut self, m: usize) -> Outcome {
-        for effect in std::mem::take(&mut self.driver(m).effects.list) {
-            if self.members[m].fatal_effect.take_if(|is_fatal| is_fatal(&effect)).is_some() {
-                self.lose_power(m);
-                return Ok(());
-            }
-
-            match effect {
-                Effect::Append { frames, .. } => {
-                    self.members[m].written.log_bytes +=
-                        holdfast_core::storage::disk::round_up(frames.len() as u64);
-                    self.record_append(m, frames);
-                }
-                Effect::Checkpoint(step) => self.on_checkpoint_step(m, &step)?,
-                Effect::Reply { waiter, result, .. } => self.on_reply(m, waiter, result)?,
-                Effect::Deliver { stream, response } => self.on_watch_response(stream, &response)?,
-                Effect::Send { to, message } => self.send_message(m, to, message),
-                Effect::Connect { member, peer_urls } => self.on_connect(m, member, &peer_urls),
-                Effect::Disconnect { member } => self.on_disconnect(m, member),
-                Effect::Evict(eviction) => self.evict(m, eviction)?,
-                Effect::Note(Note::EntryApplied(_)) => {}
-                Effect::Note(note) => self.on_note(m, note)?,
-                Effect::Halt(why) => return self.on_halt(m, &why),
-                // The driver has performed these.
-                Effect::Reclaim { .. }
-                | Effect::ReadCheckpoint { .. }
-                | Effect::StoreLedger(_)
-                | Effect::HashPassword { .. }
-                | Effect::CheckPassword { .. } => {}
-            }
+        if has_tick {
+            self.update_account(m, None);
         }
-        Ok(())
+        self.follow_account(m)
     }
 
     fn on_note(&mut self, m: usize, note: Note) -> Outcome {
-        self.record_note(m, &note);
         match note {
+            Note::Published { .. } => {
+                for number in std::mem::take(&mut self.members[m].early_calls) {
+                    self.world.on_arrive(number as u32);
+                }
+            }
             _ if self.members[m].is_bad => {}
             Note::BecameLeader { term } => {
                 let earlier = self.leaders.insert(term, m);
 
                 // The only voter needs no stored vote to lead, so a power failure may make it begin its term again.
-                let is_alone = self.node(m).state().members.voters().count() <= 1;
+                let is_alone =
+                    self.machine(m).node().is_none_or(|it| it.state().members.voters().count() <= 1);
                 require!(
                     "election",
                     "small-one-leader",
@@ -425,30 +263,17 @@ impl Cluster {
             }
             _ => {}
         }
-        self.reports.push(TimedNote { at_ns: self.now_ns, member: m, note });
+        self.reports.push(TimedNote { at_ns: self.now_ns(), member: m, note });
         Ok(())
     }
 
-    fn evict(&mut self, m: usize, eviction: Eviction) -> Outcome {
-        self.trace(|| format!("m{m}: {eviction:?}"));
+    fn on_eviction(&mut self, m: usize, eviction: Eviction) -> Outcome {
         match eviction {
-            Eviction::UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
-            Eviction::ObstructingResponse(waiter) => self.drop_response(number_of(waiter)),
-            Eviction::UnreadStream(stream) => self.on_unread_stream(m, stream)?,
+            Eviction::UnreadResponse(waiter) => self.on_unread_response(m, op_of(waiter))?,
+            Eviction::ObstructingResponse(waiter) => self.calls.list[op_of(waiter)].is_given_up = true,
+            Eviction::UnreadStream(_) => self.note_closed_streams(),
             Eviction::MemoryWanted(bytes) => self.update_account(m, Some(bytes)),
         }
-        Ok(())
-    }
-
-    fn on_halt(&mut self, m: usize, why: &Halt) -> Outcome {
-        self.log(|| format!("m{m} stops: {why}"));
-        require!("halt", "small-halt", self.members[m].may_stop(), "m{m} stops: {why}");
-
-        self.members[m].exit = Some(match self.node(m).verdict() {
-            verdict @ Verdict::Stop(_) => Exit::Stopped(verdict.clone()),
-            _ => Exit::Removed,
-        });
-        self.kill(m);
         Ok(())
     }
 }

@@ -4,17 +4,14 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::internal::driver::Setup;
+use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::peer::{PeerMessage, PeerResponse};
-use holdfast_core::storage::ledger;
 use holdfast_core::{Request, Response, Status};
-use holdfast_scenarios::Damage;
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
-use super::connections::url_of;
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
-use crate::world::boot::bootstrap;
+use crate::world::boot::peer_url;
 
 /// A member counts as healthy after a connection of 5 s. Source: etcd 3.7.4 server/etcdserver/server.go
 /// (HealthInterval). Followers hear each other only a few times a second.
@@ -32,7 +29,7 @@ struct Operator<'a> {
 pub fn run(cluster: &mut Cluster) -> Outcome {
     let size = *cluster.rng.pick(&[2, 3, 3, 3, 4]);
     let tail_bytes = *cluster.rng.pick(&[1 << 10, 1 << 20]);
-    cluster.found(size, |member, _| member.setup.config.limits.log_tail_bytes_max = tail_bytes)?;
+    cluster.found(size, |member, _| member.limits.log_tail_bytes_max = tail_bytes)?;
     cluster.begin_load(150 * MS, 30, 100)?;
 
     let listed = cluster.running().map(|m| (cluster.id(m), false)).collect();
@@ -63,26 +60,24 @@ impl Operator<'_> {
     }
 
     fn addition(&self, is_learner: bool) -> Request {
-        let m = self.cluster.members.len();
-        Request::MemberAdd { peer_urls: vec![url_of(m)], is_learner, unix_s: m as u64 }
+        let m = self.cluster.size();
+        Request::MemberAdd { peer_urls: vec![peer_url(m)], is_learner, unix_s: m as u64 }
     }
 
     /// Adds a member, and prepares its machine. Returns its number.
     fn add(&mut self, is_learner: bool) -> Outcome<usize> {
         let endpoint = self.any_voter();
-        let response = self.cluster.succeed(endpoint, self.addition(is_learner), "all voters are healthy")?;
-        let Response::MemberAdd { member, .. } = response else { unreachable!("the request is an addition") };
-        self.listed.insert(member.id, is_learner);
+        let addition = self.addition(is_learner);
 
-        let m = self.cluster.members.len();
-        let founder = &self.cluster.members[0];
-        let mut setup = Setup { bootstrap: None, ..Setup::new(bootstrap(m, m + 1)) };
-        setup.config.identity = founder.setup.config.identity;
-        setup.config.identity.member_id = member.id;
-        setup.config.limits = founder.setup.config.limits.clone();
-
+        let m = self.cluster.size();
+        let id = derive_added_member_id(&[peer_url(m)], m as u64);
+        self.cluster.plan_mut(m).limits = self.cluster.plan(0).limits.clone();
+        self.cluster.add_machine(id);
         self.cluster.load.spared.push(m);
-        Ok(self.cluster.add_member(setup, founder.flush_ns))
+
+        self.cluster.succeed(endpoint, addition, "all voters are healthy")?;
+        self.listed.insert(id, is_learner);
+        Ok(m)
     }
 
     fn start(&mut self, m: usize) -> Outcome<usize> {
@@ -92,7 +87,7 @@ impl Operator<'_> {
 
     /// The clients of the voters notice nothing.
     fn add_learner(&mut self) -> Outcome {
-        let since_ns = self.cluster.now_ns;
+        let since_ns = self.cluster.now_ns();
         let learner = self.add(true)?;
         let id = self.cluster.id(learner);
         let promotion = Request::MemberPromote { id };
@@ -137,7 +132,7 @@ impl Operator<'_> {
             return self.cluster.succeed(endpoint, promotion, "the learner has caught up").map(drop);
         }
 
-        self.cluster.network.lost = Some(|message| {
+        self.cluster.world.network.lost = Some(|message| {
             matches!(message, PeerMessage::Response { response: PeerResponse::Promoted { .. }, .. })
         });
         let result = self.cluster.call(endpoint, promotion)?;
@@ -200,7 +195,8 @@ impl Operator<'_> {
     fn start_in_doubt(&mut self, m: usize, leader: usize) -> Outcome {
         let follower = self.cluster.other_than(&[leader]);
         self.cluster.network.severed.insert([m, follower]);
-        self.cluster.members[m].disk.damage(ledger::FILE, 0, Damage::Bit(0));
+        let ledger = self.cluster.machine_mut(m).directory.ledger.as_mut().expect("it has met others");
+        *ledger = [&[ledger[0] ^ 1], &ledger[1..]].concat().into();
 
         self.cluster.start(m)?;
         self.cluster.pass(HEALTHY_NS)
@@ -217,7 +213,7 @@ impl Operator<'_> {
     }
 
     fn remove_follower(&mut self) -> Outcome {
-        let since_ns = self.cluster.now_ns;
+        let since_ns = self.cluster.now_ns();
         let leader = self.cluster.settle("a cluster without faults")?;
         let follower = self.cluster.other_than(&[leader]);
         let endpoint = self.cluster.other_than(&[follower]);
@@ -240,7 +236,7 @@ impl Operator<'_> {
 
     /// The others elect a leader at the latest when they have missed the old one for a random timeout.
     fn remove_leader(&mut self) -> Outcome {
-        let since_ns = self.cluster.now_ns;
+        let since_ns = self.cluster.now_ns();
         let leader = self.cluster.settle("a cluster without faults")?;
         let endpoint = self.any_voter();
         let outage_ns = 2 * ELECTION_NS + 3 * HEARTBEAT_NS + 2 * self.cluster.prompt_ns();
@@ -254,7 +250,7 @@ impl Operator<'_> {
     /// Waits until a removed member has stopped by itself. It must not serve again after a restart.
     fn await_stop(&mut self, m: usize, within_ns: u64) -> Outcome {
         let has_stopped =
-            self.cluster.pass_until(within_ns, |cluster| cluster.members[m].driver.is_none())?;
+            self.cluster.pass_until(within_ns, |cluster| cluster.machine(m).process.is_none())?;
         require!(
             "members",
             "removed-member-stops",
@@ -265,7 +261,7 @@ impl Operator<'_> {
 
         self.cluster.start(m)?;
         self.cluster.pass(STOP_NS)?;
-        let is_serving = self.cluster.members[m].is_serving();
+        let is_serving = self.cluster.machine(m).is_serving();
         require!("members", "removed-member-stays-out", !is_serving, "m{m} serves again after a restart");
 
         self.cluster.kill(m);

@@ -6,13 +6,12 @@ use holdfast_core::internal::sizes::Sizes;
 use holdfast_core::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::{Request, Response, Status};
 
-use super::calls::{Call, NEVER, bytes, delete, list};
+use super::calls::{NEVER, bytes, delete, list};
 use super::cluster::{Cluster, HEARTBEAT_NS, REQUEST_NS};
 use super::load::PREFIX;
-use super::member::Member;
 use super::watchers::WatcherState;
 use super::{Outcome, denials, floods, hoards, require};
-use crate::plan::{MS, SECOND};
+use crate::plan::{MS, MemberPlan, SECOND};
 use crate::rng::Rng;
 
 /// The smallest limit of a world. With the sizes below, it stands for about 64 MiB.
@@ -26,9 +25,6 @@ pub const PAGE_COUNT: u64 = 10;
 
 /// `--max-request-bytes`.
 const REQUEST_BYTES_MAX: u64 = 12 << 10;
-
-/// A response with more is certainly counted.
-const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
 
 /// The floors of the core, scaled down with the limit.
 pub fn scaled_sizes() -> Sizes {
@@ -50,12 +46,11 @@ pub fn scaled_sizes() -> Sizes {
 }
 
 /// Gives a member a limit, with the settings that the server derives from it.
-pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
-    let setup = &mut member.setup;
-    setup.options.memory_limit_bytes = Some(limit_bytes);
-    setup.options.testing.sizes = scaled_sizes();
+pub fn limit_memory(member: &mut MemberPlan, limit_bytes: u64) {
+    member.memory_limit_bytes = Some(limit_bytes);
+    member.sizes = scaled_sizes();
 
-    let limits = &mut setup.config.limits;
+    let limits = &mut member.limits;
     limits.append_bytes_max = 16 << 10;
     limits.checkpoint_piece_bytes_max = 16 << 10;
     limits.watch_credit_bytes = 32 << 10;
@@ -63,16 +58,15 @@ pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
     *limits = limits.clone().within_memory(limit_bytes);
 }
 
-fn configure(member: &mut Member, rng: &mut Rng) {
+fn configure(member: &mut MemberPlan, rng: &mut Rng) {
     let limit_bytes = rng.between(LIMIT_BYTES, 2 * LIMIT_BYTES);
     limit_memory(member, limit_bytes);
 
     // The default of `--client-memory-bytes` is far above a small limit.
     let client_bytes = *rng.pick(&[limit_bytes / 4, limit_bytes / 2, 16 * limit_bytes]);
-    member.setup.options.response_budget_bytes = Some(client_bytes / 2);
-    member.setup.options.event_budget_bytes = Some(client_bytes / 4);
-    member.setup.config.limits.work_max = *rng.pick(&[30, WORK_MAX]);
-    member.setup.config.admit.request_bytes_max = REQUEST_BYTES_MAX as usize;
+    member.client_memory_bytes = Some(client_bytes / 2);
+    member.limits.work_max = *rng.pick(&[30, WORK_MAX]);
+    member.request_bytes_max = REQUEST_BYTES_MAX as usize;
 }
 
 /// The member whose clients take too much, and its data.
@@ -117,7 +111,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let modest_watcher = cluster.watch(site.m, PREFIX, MS);
     for _ in 0..2 {
         let (name, greed) = *cluster.rng.pick(&GREEDS);
-        let since_ns = cluster.now_ns;
+        let since_ns = cluster.now_ns();
         cluster.log(|| format!("m{} has {name}", site.m));
         cluster.describe_members();
 
@@ -146,7 +140,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
 /// The smallest limit, and the member that has it.
 pub fn smallest_limit(cluster: &Cluster) -> (u64, usize) {
-    let limit_of = |m: usize| Some((cluster.members[m].setup.options.memory_limit_bytes?, m));
+    let limit_of = |m: usize| Some((cluster.plan(m).memory_limit_bytes?, m));
     cluster.running().filter_map(limit_of).min().expect("all members run, and have a limit")
 }
 
@@ -213,7 +207,7 @@ fn write_page(cluster: &mut Cluster, site: Site, number: u64) -> Outcome {
 
 fn send_list(cluster: &mut Cluster, site: Site, prefix: &str, reading_ns: u64) -> usize {
     let number = cluster.send(site.m, Request::Range(list(prefix)));
-    cluster.calls.list[number].reading_ns = reading_ns;
+    cluster.set_reading_ns(number, reading_ns);
     number
 }
 
@@ -241,13 +235,13 @@ fn read_pages(cluster: &mut Cluster, site: Site) -> Outcome {
     let result = cluster.await_reply(whole)?;
     let call = &cluster.calls.list[whole];
     let is_right =
-        matches!(result, Ok(_) | Err(Status::TooManyRequests)) && call.took_ns(cluster.now_ns) <= SECOND;
+        matches!(result, Ok(_) | Err(Status::TooManyRequests)) && call.took_ns(cluster.now_ns()) <= SECOND;
     require!(
         "refusal",
         "memory-lone-list",
         is_right,
         "{}, but no other one is open",
-        call.describe(cluster.now_ns)
+        call.describe(cluster.now_ns())
     );
     Ok(())
 }
@@ -292,9 +286,9 @@ fn outlast_requests(cluster: &mut Cluster, site: Site) -> Outcome {
         let refusal = if number == deletion { Status::Canceled } else { Status::TooManyRequests };
 
         let call = &cluster.calls.list[number];
-        let has_waited = call.took_ns(cluster.now_ns) >= REQUEST_NS || number == whole;
+        let has_waited = call.took_ns(cluster.now_ns()) >= REQUEST_NS || number == whole;
         let is_right = result.is_ok() || (result == Err(refusal) && has_waited);
-        require!("refusal", "memory-request-had-its-time", is_right, "{}", call.describe(cluster.now_ns));
+        require!("refusal", "memory-request-had-its-time", is_right, "{}", call.describe(cluster.now_ns()));
     }
 
     readers.into_iter().chain([whole]).for_each(|number| cluster.release_response(number));
@@ -412,7 +406,7 @@ fn leak_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
 /// "Writes in flight: at most a sixteenth." The others are refused at once, and fit when those have been applied.
 fn flood_with_writes(cluster: &mut Cluster, site: Site) -> Outcome {
     const VALUE_LEN: u64 = 8 << 10;
-    let limit_bytes = cluster.members[site.m].setup.options.memory_limit_bytes.expect("each member has one");
+    let limit_bytes = cluster.plan(site.m).memory_limit_bytes.expect("each member has one");
     let interval_ns = cluster.load.interval_ns.take();
     cluster.pass(cluster.prompt_ns())?;
 
@@ -435,7 +429,7 @@ fn flood_with_writes(cluster: &mut Cluster, site: Site) -> Outcome {
         accepted_bytes += if result.is_ok() { VALUE_LEN } else { 0 };
 
         let is_right = matches!(result, Ok(_) | Err(Status::TooManyRequests));
-        let what = cluster.calls.list[number].describe(cluster.now_ns);
+        let what = cluster.calls.list[number].describe(cluster.now_ns());
         require!("refusal", "memory-flood-is-refused", is_right, "{what}; the data is far below its share");
     }
     require!(
@@ -485,60 +479,4 @@ fn delete_pages(cluster: &mut Cluster, site: Site) -> Outcome {
     cluster.pass(2 * HEARTBEAT_NS)?;
     cluster.compact(site.m)?;
     (0..PAGE_COUNT).try_for_each(|number| write_page(cluster, site, number))
-}
-
-fn bytes_of(call: &Call) -> u64 {
-    let kvs = match call.response() {
-        Some(Response::Range(range)) => &range.kvs[..],
-        Some(Response::DeleteRange(deletion)) => &deletion.prev_kvs,
-        _ => &[],
-    };
-    kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64).sum()
-}
-
-impl Cluster {
-    /// After a reply: large responses count until they are read, and all except for the largest one fit the budget.
-    pub(super) fn check_response_budget(&self, number: usize) -> Outcome {
-        let call = &self.calls.list[number];
-        let m = call.member;
-        let what = || call.describe(self.now_ns);
-        let is_counted = call.is_being_read || call.is_given_up || bytes_of(call) <= SMALL_RESPONSE_BYTES;
-        require!("memory", "small-response-counts", is_counted, "{}, but counts no memory for it", what());
-        if !call.is_being_read {
-            return Ok(());
-        }
-
-        let unread = self.calls.list.iter().filter(|call| call.member == m && call.is_being_read);
-        let sizes: Vec<u64> = unread.map(bytes_of).collect();
-        let budgeted_bytes = sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0);
-        let budget_bytes = self.members[m].setup.options.response_budget_bytes.unwrap_or(u64::MAX);
-        require!(
-            "memory",
-            "small-response-budget",
-            budgeted_bytes <= budget_bytes,
-            "m{m} holds responses of {sizes:?} bytes, with a budget of {budget_bytes}"
-        );
-        Ok(())
-    }
-
-    /// After events for a stream that had `earlier_bytes` unread: only its first batch may exceed its credit or the
-    /// budget.
-    pub(super) fn check_event_budget(&self, number: usize, earlier_bytes: u64) -> Outcome {
-        let m = self.watchers[number].member;
-        let setup = &self.members[m].setup;
-        let credit_bytes = setup.config.limits.watch_credit_bytes;
-        let budget_bytes = setup.options.event_budget_bytes.unwrap_or(u64::MAX);
-
-        let others =
-            self.watchers.iter().enumerate().filter(|(other, it)| *other != number && it.member == m);
-        let held_bytes = earlier_bytes + others.map(|(_, watcher)| watcher.unread_bytes).sum::<u64>();
-        require!(
-            "memory",
-            "small-event-budget",
-            earlier_bytes == 0 || (earlier_bytes < credit_bytes && held_bytes <= budget_bytes),
-            "m{m} sends more events to a stream with {earlier_bytes} of {credit_bytes} bytes unread, while all \
-             streams have {held_bytes} of {budget_bytes}"
-        );
-        Ok(())
-    }
 }

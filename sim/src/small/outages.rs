@@ -4,14 +4,15 @@
 use holdfast_core::boundary::Note;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::RangeRequest;
-use holdfast_core::{Request, Status};
+use holdfast_core::{Input, Request, Status};
 
 use super::calls::get;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, REQUEST_NS};
 use super::load::{LEASE, PREFIX};
-use super::network::Sent;
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
+use crate::world::network::Sent;
+use crate::world::stalls::Writes;
 
 /// What a fault may cost.
 #[derive(Default)]
@@ -68,9 +69,9 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     }
     let size = *cluster.rng.pick(&[3, 3, 5]);
     cluster.found(size, |member, _| {
-        member.setup.config.limits.log_tail_bytes_max = TAIL_BYTES;
-        member.setup.config.limits.checkpoint_piece_bytes_max = 2 << 10;
-        member.setup.options.testing.sizes.record_bytes_max = 2 << 10;
+        member.limits.log_tail_bytes_max = TAIL_BYTES;
+        member.limits.checkpoint_piece_bytes_max = 2 << 10;
+        member.sizes.record_bytes_max = 2 << 10;
     })?;
     cluster.begin_load(25 * MS, 30, 300)?;
     cluster.pass_up_to(SECOND)?;
@@ -78,7 +79,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let (name, fault) = *cluster.rng.pick(&FAULTS);
     let leader = cluster.settle("a new cluster")?;
     let roles = Roles { leader, follower: cluster.other_than(&[leader]) };
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     let earlier_election_count = cluster.election_count();
 
     cluster.log(|| format!("the fault is {name}; m{leader} leads, and m{} follows", roles.follower));
@@ -126,19 +127,19 @@ fn check_loyalty(cluster: &Cluster, since_ns: u64, cost: &Cost, because: &str) -
 /// The time for an election whose cause is known at once. Source: docs/internals/testing.md ("twelve round trips").
 /// Each voter may need its own turn, since the first ones may lack an entry.
 fn failover_ns(cluster: &Cluster) -> u64 {
-    12 * cluster.round_ns() + cluster.members.len() as u64 * 10 * MS
+    12 * cluster.round_ns() + cluster.size() as u64 * 10 * MS
 }
 
 /// Each write is forwarded at most once, and sent to each follower once.
 fn no_fault(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
-    let before = cluster.network.sent;
+    let before = cluster.world.network.sent;
     let first_index = cluster.node(roles.leader).gauges().applied;
     cluster.pass(3 * SECOND)?;
 
-    let Sent { forwarded_count, entry_count, .. } = cluster.network.sent;
+    let Sent { forwarded_count, entry_count, .. } = cluster.world.network.sent;
     let write_count = cluster.node(roles.leader).gauges().last_index - first_index;
     let forwarded_count = forwarded_count - before.forwarded_count;
-    let copy_count = (entry_count - before.entry_count) / (cluster.members.len() as u64 - 1);
+    let copy_count = (entry_count - before.entry_count) / (cluster.size() as u64 - 1);
 
     // A few writes are still on their way.
     let count_max = write_count + write_count / 4 + 5;
@@ -229,8 +230,8 @@ fn check_cut_off_member(cluster: &mut Cluster, m: usize) -> Outcome {
         )?;
 
         let call = &cluster.calls.list[number];
-        let has_waited = call.took_ns(cluster.now_ns) >= REQUEST_NS;
-        let what = call.describe(cluster.now_ns);
+        let has_waited = call.took_ns(cluster.now_ns()) >= REQUEST_NS;
+        let what = call.describe(cluster.now_ns());
         require!(
             "timeout",
             "outage-request-had-its-time",
@@ -244,9 +245,7 @@ fn check_cut_off_member(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// Its machine is back before the others miss it.
 fn restart_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
-    cluster.pass_until(SECOND, |it| {
-        it.members[roles.leader].driver.as_ref().is_some_and(|it| !it.is_flushing())
-    })?;
+    cluster.pass_until(SECOND, |it| !it.is_flushing(roles.leader))?;
     cluster.lose_power(roles.leader);
     cluster.start(roles.leader)?;
 
@@ -270,7 +269,7 @@ fn slow_down_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
         return Ok(Cost::default());
     }
 
-    let usual_ns = std::mem::replace(&mut cluster.members[roles.leader].flush_ns, slow_ns);
+    let usual_ns = cluster.set_flush_ns(roles.leader, slow_ns);
     let has_successor =
         cluster.pass_until(HANDOVER_NS, |it| it.leader().is_some_and(|m| m != roles.leader))?;
     require!(
@@ -284,11 +283,11 @@ fn slow_down_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     );
 
     cluster.pass(SECOND)?;
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     cluster.pass(SECOND)?;
     cluster.check_load(since_ns, &[roles.leader], cluster.prompt_ns(), "the slow disk is a follower's")?;
 
-    cluster.members[roles.leader].flush_ns = usual_ns;
+    cluster.set_flush_ns(roles.leader, usual_ns);
     Ok(Cost { outage_ns: 5 * slow_ns + failover_ns(cluster), election_count: 1, ..Cost::default() })
 }
 
@@ -296,9 +295,9 @@ fn slow_down_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 fn hamper_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     let slow_ns = (12 * cluster.round_ns()).clamp(60 * MS, 200 * MS);
     for _ in 0..15 {
-        let usual_ns = std::mem::replace(&mut cluster.members[roles.leader].flush_ns, slow_ns);
+        let usual_ns = cluster.set_flush_ns(roles.leader, slow_ns);
         cluster.pass(slow_ns)?;
-        cluster.members[roles.leader].flush_ns = usual_ns;
+        cluster.set_flush_ns(roles.leader, usual_ns);
         cluster.pass(SECOND / 2 + 8 * cluster.round_ns())?;
     }
     Ok(Cost { outage_ns: 3 * slow_ns, ..Cost::default() })
@@ -306,7 +305,7 @@ fn hamper_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 
 fn stall_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     let victim = roles.leader;
-    let usual_ns = std::mem::replace(&mut cluster.members[victim].flush_ns, 1000 * SECOND);
+    cluster.world.stall_disk(victim, Writes::Log);
     let put = cluster.calls.put("stalled", 10);
     cluster.send(victim, Request::Put(put));
 
@@ -315,7 +314,7 @@ fn stall_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     let put = cluster.calls.put("stalled", 10);
     cluster.refuse(victim, Request::Put(put), Status::DiskStalled, "the disk of its member hangs")?;
 
-    cluster.members[victim].flush_ns = usual_ns;
+    cluster.world.release_disk(victim);
     Ok(Cost { outage_ns, election_count: 1, snapshot_count: 0, victim: Some(victim) })
 }
 
@@ -337,19 +336,19 @@ fn repeat_old_messages(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     };
 
     restart(cluster)?;
-    cluster.network.tapped = Some(follower);
+    cluster.world.network.tapped = Some(follower);
     for _ in 0..30 {
         cluster.succeed(follower, read.clone(), "nothing is broken")?;
     }
-    cluster.network.tapped = None;
+    cluster.world.network.tapped = None;
 
     restart(cluster)?;
     cluster.network.distant = Some((follower, HEARTBEAT_NS));
     cluster.put(leader, "newest", 10, "a majority is near")?;
     cluster.send(follower, read);
     cluster.pass(MS)?;
-    for (from, message) in std::mem::take(&mut cluster.network.copies) {
-        cluster.deliver(from, follower, message);
+    for (from, message) in std::mem::take(&mut cluster.world.network.copies) {
+        cluster.pass_input(follower, Input::Peer { from, message });
     }
     Ok(Cost { victim: Some(follower), ..Cost::default() })
 }
@@ -378,8 +377,8 @@ fn silence_follower(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 
 /// "A closed connection [...] cannot depose a leader that a majority still hears" (guarantees.md).
 fn accuse_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
-    let since_ns = cluster.now_ns;
-    cluster.report_loss(roles.follower, cluster.id(roles.leader), true);
+    let since_ns = cluster.now_ns();
+    cluster.world.tell_of_end(roles.follower, roles.leader, Input::PeerEnded);
     cluster.pass(SECOND)?;
 
     cluster.check_load(since_ns, &[], cluster.prompt_ns() + 4 * HEARTBEAT_NS, "the leader is heard again")?;
@@ -410,7 +409,7 @@ fn lose_forward(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
         cluster.pass(2 * HEARTBEAT_NS + cluster.prompt_ns())?;
     }
 
-    cluster.network.lost = Some(|message| matches!(message, PeerMessage::Forward { .. }));
+    cluster.world.network.lost = Some(|message| matches!(message, PeerMessage::Forward { .. }));
     let put = cluster.calls.put("forwarded", 10);
     let number = cluster.send(roles.follower, Request::Put(put));
     cluster.expect_reply(number, Ok(()), cluster.prompt_ns() + outage_ns, "one message was lost")?;
@@ -419,7 +418,7 @@ fn lose_forward(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
 
 /// A lost renewal must not cost the shortest lease, which lasts two election timeouts.
 fn lose_question(cluster: &mut Cluster, _: Roles) -> Outcome<Cost> {
-    cluster.network.lost = Some(if cluster.rng.chance(0.5) {
+    cluster.world.network.lost = Some(if cluster.rng.chance(0.5) {
         |message| matches!(message, PeerMessage::Request { .. })
     } else {
         |message| matches!(message, PeerMessage::Response { .. })
@@ -441,7 +440,7 @@ fn slow_down_others(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     const SLOW_NS: u64 = 80 * MS;
     let is_everywhere = cluster.rng.chance(0.5);
     for m in cluster.running().filter(|m| is_everywhere || *m == roles.follower) {
-        cluster.members[m].flush_ns = SLOW_NS;
+        cluster.set_flush_ns(m, SLOW_NS);
     }
 
     cluster.pass(5 * SECOND)?;
@@ -462,7 +461,7 @@ fn write_without(cluster: &mut Cluster, roles: Roles) -> Outcome {
 fn interrupt_snapshot(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     write_without(cluster, roles)?;
     cluster.start(roles.follower)?;
-    cluster.pass_until(SECOND, |cluster| cluster.network.sent.chunk_bytes > 0)?;
+    cluster.pass_until(SECOND, |cluster| cluster.world.network.sent.chunk_bytes > 0)?;
 
     cluster.network.silenced.insert(roles.follower);
     cluster.pass_up_to(8 * SECOND)?;
@@ -518,12 +517,12 @@ fn leave_follower_behind(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
         |message| matches!(message, PeerMessage::SnapshotChunk(chunk) if chunk.number == 2),
         |message| matches!(message, PeerMessage::SnapshotAck { next: 2, .. }),
     ];
-    cluster.network.lost = Some(*cluster.rng.pick(&losses));
+    cluster.world.network.lost = Some(*cluster.rng.pick(&losses));
     cluster.start(follower)?;
     await_snapshot(cluster, roles, 2 * SECOND)?;
 
     let state_bytes = cluster.node(leader).gauges().bytes_in_use;
-    let sent_bytes = cluster.network.sent.chunk_bytes;
+    let sent_bytes = cluster.world.network.sent.chunk_bytes;
     let is_frugal = sent_bytes <= 2 * state_bytes;
     require!(
         "busy",

@@ -8,12 +8,12 @@ use holdfast_core::internal::clients::{
     Need, Requester, Scale,
 };
 use holdfast_core::internal::memory::ProgramMemory;
-use holdfast_core::{ClientAddress, Input, Instant, Response, Status};
+use holdfast_core::{ClientAddress, Input, Response, Status};
 
-use super::calls::{Call, NEVER, number_of};
+use super::calls::{Call, NEVER, Reply};
 use super::cluster::{Cluster, REQUEST_NS};
-use super::member::Member;
 use super::{Outcome, require};
+use crate::world::environment::op_of;
 
 /// The sizes of the account, scaled down with the limit.
 const SCALE: Scale =
@@ -124,28 +124,34 @@ impl Cluster {
         let call = &self.calls.list[number];
         let ports = self.members[call.member].ports.as_ref()?;
         let denial =
-            ports.rules.check(Instant(self.now_ns), ports.requester_of(call), &call.request).err()?;
+            ports.rules.check(self.instant(call.member), ports.requester_of(call), &call.request).err()?;
         Some(denial.status())
     }
 
     pub(super) fn refuse_at_port(&mut self, number: usize, status: Status) {
-        self.record_reply(number, &Err(status));
-        self.calls.list[number].answer(self.now_ns, Err(status));
+        let now_ns = self.now_ns();
+        let call = &mut self.calls.list[number];
+        call.reply = Some(Reply { at_ns: now_ns, result: Err(status) });
+        self.world.env.trace.line(now_ns, || call.describe(now_ns));
+
         self.release_grants(number);
     }
 
     /// A call has its response, or its client has left.
     pub(super) fn release_grants(&mut self, number: usize) {
         let call = &self.calls.list[number];
-        let Member { ports: Some(ports), driver, .. } = &mut self.members[call.member] else { return };
-        if let (Some(Response::LeaseGrant { id, .. }), Some(driver)) = (call.response(), driver) {
+        let Some(ports) = &mut self.members[call.member].ports else { return };
+        let node = self.world.machines[call.member].node();
+        if let (Some(Response::LeaseGrant { id, .. }), Some(node)) = (call.response(), node) {
             let requester = ports.requester_of(call);
-            ports.rules.lease_owners.on_grant(*id, requester, &driver.node.state().leases);
+            ports.rules.lease_owners.on_grant(*id, requester, &node.state().leases);
         }
 
         for grant in ports.grants.remove(&number).unwrap_or_default() {
             match call.response() {
-                Some(_) => ports.account.release_served(grant, self.now_ns - call.admitted_ns),
+                Some(_) => {
+                    ports.account.release_served(grant, self.world.env.clock.now_ns - call.admitted_ns)
+                }
                 None => ports.account.release(grant),
             }
         }
@@ -153,27 +159,32 @@ impl Cluster {
 
     /// Tells the account and the node what the other one holds. `wanted_bytes`: what the node has asked for.
     pub(super) fn update_account(&mut self, m: usize, wanted_bytes: Option<u64>) {
-        let member = &mut self.members[m];
-        let (Some(ports), Some(driver)) = (&mut member.ports, &mut member.driver) else { return };
+        let (Some(ports), Some(process)) = (&mut self.members[m].ports, &self.world.machines[m].process)
+        else {
+            return;
+        };
+        let node = &process.node;
+        let now = process.clock.at(self.world.env.clock.now_ns);
 
-        let node = &driver.node;
         let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
         for (holder, held) in node.client_memory() {
-            let (client, reading_ns) = match holder {
+            let (client, is_reading) = match holder {
                 MemoryHolder::Stream(it) => {
-                    (FIRST_WATCHING_CLIENT + it.0, self.watchers[it.0 as usize].reading_ns)
+                    (FIRST_WATCHING_CLIENT + it.0, self.watchers[it.0 as usize].reading_ns != NEVER)
                 }
-                MemoryHolder::Response(it) => (it.client().into(), self.calls.list[number_of(it)].reading_ns),
+                MemoryHolder::Response(it) => {
+                    (it.client().into(), self.world.clients.is_reading(&self.world.env, op_of(it)))
+                }
             };
             let id = ports.connection_of(client);
             *in_node.entry(id).or_default() += held;
-            if reading_ns != NEVER {
+            if is_reading {
                 ports.account.on_sent(id);
             }
         }
 
         let shares = node.shares(&node.memory()).expect("only a member with a limit has ports");
-        ports.rules.update(Instant(self.now_ns), &node.state().leases, shares.lease_bytes);
+        ports.rules.update(now, &node.state().leases, shares.lease_bytes);
         if ports.rules.limits_leases() {
             let open = ports.connections.keys().map(|client| ports.address_of(*client)).collect();
             ports.rules.lease_owners.note_closed(&open);
@@ -185,7 +196,7 @@ impl Cluster {
         account.set_write_room(node.write_room_bytes());
         match wanted_bytes {
             Some(bytes) => account.make_room(bytes),
-            None => account.tick(Instant(self.now_ns), REQUEST_NS),
+            None => account.tick(now, REQUEST_NS),
         }
 
         let program = ProgramMemory {
@@ -194,7 +205,7 @@ impl Cluster {
             largest_client_bytes: account.reclaimable_bytes(),
             ..ProgramMemory::default()
         };
-        driver.inputs.push(Input::ProgramMemory(program));
+        self.pass_input(m, Input::ProgramMemory(program));
     }
 
     /// Does what the account has decided since the last turn.
@@ -261,17 +272,18 @@ impl Cluster {
             let call = &self.calls.list[number];
             if call.member == m
                 && u64::from(call.waiter.client()) == client
-                && (call.is_open() || call.is_being_read)
+                && (call.is_open() || self.is_being_read(number))
             {
-                let what = call.describe(self.now_ns);
+                let what = call.describe(self.now_ns());
                 require!(
                     "refusal",
                     "small-reader-stays",
-                    call.reading_ns == NEVER,
+                    self.reading_ns(number) == NEVER,
                     "{what}, and disconnects it"
                 );
                 self.abandon(number);
-                self.drop_response(number);
+                self.calls.list[number].is_given_up = true;
+                self.release_response(number);
             }
         }
         Ok(())

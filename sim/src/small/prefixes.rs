@@ -47,10 +47,10 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let quota_bytes = cluster.rng.between(5000, 20_000);
     let size = *cluster.rng.pick(&[1, 3, 3]);
     cluster.found(size, |member, rng| {
-        member.setup.options.prefix_quotas = Some(rules(quota_bytes));
-        member.setup.config.limits.work_max = *rng.pick(&[2, 5, 10_000]);
+        member.quota_rules = Some(rules(quota_bytes));
+        member.limits.work_max = *rng.pick(&[2, 5, 10_000]);
         member.turn_ns = rng.log_between(MS / 20, MS / 2);
-        member.setup.config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
+        member.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
     })?;
     cluster.begin_load(100 * MS, 10, 300)?;
 
@@ -145,7 +145,7 @@ impl Tenants<'_> {
     /// Returns whether the put was accepted.
     fn judge(&mut self, team: usize, number: usize, bytes: u64, bytes_max: u64) -> Outcome<bool> {
         let result = self.cluster.await_reply(number)?;
-        let what = self.cluster.calls.list[number].describe(self.cluster.now_ns);
+        let what = self.cluster.calls.list[number].describe(self.cluster.now_ns());
         let team = &mut self.teams[team];
         let after = Team { bytes: team.bytes + bytes, revision_count: team.revision_count + 1, ..*team };
 
@@ -218,8 +218,8 @@ impl Tenants<'_> {
 
         self.quota_bytes = self.cluster.rng.between(5000, 20_000);
         for m in self.cluster.running() {
-            self.cluster.members[m].setup.options.prefix_quotas = Some(rules(self.quota_bytes));
-            self.cluster.driver(m).inputs.push(Input::PrefixQuotas(rules(self.quota_bytes)));
+            self.cluster.plan_mut(m).quota_rules = Some(rules(self.quota_bytes));
+            self.cluster.pass_input(m, Input::PrefixQuotas(rules(self.quota_bytes)));
         }
         self.cluster.put(0, "team/large/key", 100, "its prefix has room")?;
         let _may_be_compacted = self.cluster.await_reply(compaction)?;
@@ -231,7 +231,7 @@ impl Tenants<'_> {
     /// "After a start or a snapshot, a member enforces no quota until it has counted its keys."
     fn restart_follower(&mut self) -> Outcome {
         let leader = self.cluster.settle("a cluster without faults")?;
-        let m = if self.cluster.members.len() == 1 { leader } else { self.cluster.other_than(&[leader]) };
+        let m = if self.cluster.size() == 1 { leader } else { self.cluster.other_than(&[leader]) };
         self.cluster.kill(m);
         self.cluster.pass_up_to(3 * ELECTION_NS)?;
 

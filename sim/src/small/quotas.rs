@@ -56,10 +56,10 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
         if smallest.is_memory {
             limit_memory(member, factor * LIMIT_BYTES);
         } else {
-            member.setup.config.admit.quota_bytes = Some(factor * QUOTA_BYTES);
-            member.setup.config.limits.log_tail_bytes_max = *rng.pick(&[4 << 10, 1 << 20]);
+            member.quota_bytes = Some(factor * QUOTA_BYTES);
+            member.limits.log_tail_bytes_max = *rng.pick(&[4 << 10, 1 << 20]);
         }
-        member.setup.options.free_space_retention_ns = frees_space.then_some(RETENTION_NS);
+        member.free_space_ns = frees_space.then_some(RETENTION_NS);
     })?;
     cluster.begin_load(20 * MS, 5, smallest.value_len_max())?;
 
@@ -79,7 +79,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
         cluster.load.key_count = 5;
         cluster.pass(cluster.prompt_ns())?;
-        let since_ns = cluster.now_ns;
+        let since_ns = cluster.now_ns();
         cluster.pass(SECOND / 2)?;
         cluster.check_load(since_ns, &[], SECOND, "the store has room again")?;
     }
@@ -88,7 +88,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
 /// History alone never fills a store that frees its own space, if the retention is short enough.
 fn update_few_keys(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     let mut used_bytes_max = 0;
     let has_compacted = cluster.pass_until(RECOVERY_NS, |cluster| {
         used_bytes_max = used_bytes_max.max(smallest.used_bytes(cluster));
@@ -164,13 +164,13 @@ fn return_by_snapshot(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
 
 /// Lets the load leak keys until the smallest member raises its alarm.
 fn fill(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     let m = smallest.m;
     let alarm = (cluster.id(m), Alarm::NoSpace);
     cluster.load.key_count = 1_000_000;
 
     // Without clients of its own, it notices only when it applies the writes of the others.
-    if cluster.members.len() > 1 && cluster.rng.chance(0.5) {
+    if cluster.size() > 1 && cluster.rng.chance(0.5) {
         cluster.load.spared.push(m);
     }
 
@@ -180,9 +180,9 @@ fn fill(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
     cluster.pass_until(2 * RECOVERY_NS, |cluster| {
         used_bytes_max = used_bytes_max.max(smallest.used_bytes(cluster));
         if used_bytes_max >= smallest.full_bytes() + REQUEST_BYTES_MAX {
-            full_since_ns.get_or_insert(cluster.now_ns);
+            full_since_ns.get_or_insert(cluster.now_ns());
         }
-        has_alarm(cluster) || full_since_ns.is_some_and(|since_ns| cluster.now_ns > since_ns + SECOND / 2)
+        has_alarm(cluster) || full_since_ns.is_some_and(|since_ns| cluster.now_ns() > since_ns + SECOND / 2)
     })?;
 
     cluster.load.spared.clear();
@@ -199,7 +199,7 @@ fn fill(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
 
     let refused =
         cluster.load_since(since_ns).find(|call| call.error().is_some_and(|it| it != Status::NoSpace));
-    let refused = refused.map(|call| call.describe(cluster.now_ns));
+    let refused = refused.map(|call| call.describe(cluster.now_ns()));
     require!(
         "refusal",
         "quota-only-refusal",
@@ -273,7 +273,7 @@ fn follow_manual(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
 
 /// The deletion becomes history, which is compacted after the retention. Then the member disarms its alarm.
 fn await_relief(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
     let endpoint = cluster.other_than(&[]);
     cluster.load.key_count = 5;
     cluster.succeed(endpoint, Request::DeleteRange(delete(PREFIX)), "a full store serves deletions")?;

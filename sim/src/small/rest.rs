@@ -1,27 +1,28 @@
 //! The end of every small world: without clients and faults, nothing is left over, and each member has stored what it
 //! believes that it has stored.
 
+use holdfast_core::Request;
 use holdfast_core::base::{LogIndex, Lsn};
-use holdfast_core::internal::driver::ReliableDisk;
 use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::RangeRequest;
-use holdfast_core::storage::checkpoint::CheckpointStep;
 use holdfast_core::storage::checkpoint::files::checkpoint_file;
-use holdfast_core::storage::ledger::{self, Ledger};
+use holdfast_core::storage::ledger::Ledger;
 use holdfast_core::storage::recover::Found;
-use holdfast_core::storage::wal::watermark;
-use holdfast_core::{Instant, Request};
 
 use super::calls::{NEVER, bytes, end_of};
 use super::cluster::{Cluster, LEDGER_NS, RECOVERY_NS};
 use super::watchers::WatcherState;
 use super::{Outcome, require};
 use crate::plan::SECOND;
+use crate::record::Class;
+use crate::world::World;
 use crate::world::boot::recover_disk;
 
 impl Cluster {
     pub(super) fn come_to_rest(&mut self) -> Outcome {
-        self.record_rest();
+        let env = &mut self.world.env;
+        env.history.recovery_since = env.moment();
+        env.log(None, Class::Phase, |_| "recovery".to_owned());
         self.load.interval_ns = None;
         self.heal();
         self.settle("a cluster without faults")?;
@@ -38,7 +39,21 @@ impl Cluster {
         self.await_empty_hands()?;
         self.check_ledgers()?;
         self.running().try_for_each(|m| self.check_stored(m))?;
-        self.restart_all()
+        self.check_members()?;
+        self.restart_all()?;
+        self.check_members()
+    }
+
+    /// The checks with which the full mix ends.
+    fn check_members(&mut self) -> Outcome {
+        self.await_same_entry()?;
+        let World { env, machines, checks, .. } = &mut self.world;
+        if !checks.have_ended {
+            checks.check_members_at_rest(env, machines);
+            checks.check_log_matching(env, machines);
+            checks.check_version(env, machines);
+        }
+        self.follow_world()
     }
 
     /// Waits for the open calls, and ends the clients that do not read.
@@ -50,7 +65,7 @@ impl Cluster {
             }
         }
         for number in 0..self.calls.list.len() {
-            self.calls.list[number].reading_ns = 0;
+            self.set_reading_ns(number, 0);
             self.release_response(number);
         }
 
@@ -97,7 +112,7 @@ impl Cluster {
     /// Periodic work may never leave all queues empty at once, so it is enough that each is empty at some time.
     fn await_empty_hands(&mut self) -> Outcome {
         for m in self.running() {
-            let holdings = |cluster: &Cluster| cluster.node(m).holdings(Instant(cluster.now_ns)).0;
+            let holdings = |cluster: &Cluster| cluster.holdings(m);
             let mut left = holdings(self);
             self.pass_until(RECOVERY_NS, |cluster| {
                 let held = holdings(cluster);
@@ -138,13 +153,12 @@ impl Cluster {
 
     /// Checks that each member has stored how far the others have come.
     fn check_ledgers(&mut self) -> Outcome {
-        let frame_of =
-            |m: usize| self.members[m].driver.as_ref()?.flushed.as_ref().map(|append| append.through);
-        let frames: Vec<Lsn> = (0..self.members.len()).map(|m| frame_of(m).unwrap_or_default()).collect();
+        let frames: Vec<Lsn> =
+            self.world.machines.iter().map(|it| it.directory.last_append.through).collect();
         self.pass(LEDGER_NS + SECOND / 2)?;
 
         for m in self.running() {
-            let contents = self.members[m].disk.read_whole(ledger::FILE);
+            let contents = self.machine(m).directory.ledger.clone();
             let ledger = contents.and_then(|contents| Ledger::decode(contents).ok()).unwrap_or_default();
 
             // A member that has recovered from a loss gives other numbers to its runs and frames.
@@ -164,7 +178,7 @@ impl Cluster {
 
     /// What a member would find after a power failure.
     fn found_after_power_loss(&self, m: usize) -> Outcome<Found> {
-        let mut disk = self.members[m].disk.clone();
+        let mut disk = self.machine(m).disk.clone();
         disk.lose_power();
 
         let found = recover_disk(&disk, STATE_VERSION).map(|recovered| recovered.found);
@@ -181,18 +195,18 @@ impl Cluster {
     /// Compares the files of an idle member with its memory.
     fn check_stored(&mut self, m: usize) -> Outcome {
         self.pass_until(RECOVERY_NS, |cluster| {
-            let holdings = cluster.node(m).holdings(Instant(cluster.now_ns));
-            holdings.0.is_empty() && cluster.members[m].driver.as_ref().is_some_and(|it| !it.is_flushing())
+            cluster.holdings(m).is_empty() && cluster.storage(m).is_idle()
         })?;
         let found = self.found_after_power_loss(m)?;
-        let driver = self.members[m].driver.as_ref().expect("it runs");
+        let node = self.node(m);
+        let storage = self.storage(m);
 
-        let gauges = driver.node.gauges();
-        let vote = driver.node.election_status().vote;
-        let believed = (gauges.term, vote, gauges.last_index, driver.checkpoints.indexes().max());
+        let gauges = node.gauges();
+        let vote = node.election_status().vote;
+        let believed = (gauges.term, vote, gauges.last_index, storage.checkpoints.indexes().max());
 
         // A member that may have forgotten its vote stores one for no member.
-        let stored_vote = (0..self.members.len()).map(|m| self.id(m)).find(|id| *id == found.log.hard.vote);
+        let stored_vote = (0..self.size()).map(|m| self.id(m)).find(|id| *id == found.log.hard.vote);
         let checkpoint = found.checkpoint.as_ref().map(|(_, index, _)| *index);
         let stored = (found.log.hard.term.0, stored_vote, last_index_of(&found).0, checkpoint);
         require!(
@@ -204,11 +218,10 @@ impl Cluster {
             found.skipped
         );
 
-        let checkpoints = driver.checkpoints.indexes().map(checkpoint_file);
-        let mut known: Vec<String> = driver.layout.files().chain(checkpoints).collect();
+        let checkpoints = storage.checkpoints.indexes().map(checkpoint_file);
+        let mut known: Vec<String> = storage.layout.files().chain(checkpoints).collect();
         known.sort();
-        let is_listed = |name: &&str| ![ledger::FILE, watermark::FILE].contains(name);
-        let files: Vec<&str> = self.members[m].disk.names().filter(is_listed).collect();
+        let files: Vec<&str> = self.machine(m).disk.names().filter(|name| !name.contains("spare")).collect();
         require!(
             "leftover",
             "small-files-are-known",
@@ -252,15 +265,9 @@ impl Cluster {
         self.audit()
     }
 
-    pub(super) fn on_checkpoint_step(&mut self, m: usize, step: &CheckpointStep) -> Outcome {
-        let CheckpointStep::Begin { index, .. } = step else { return Ok(()) };
-        self.members[m].written.checkpoint_count += 1;
-        self.compare_state(m, index.0)
-    }
-
     /// Compares the state of a member with those that others have had, if it is the one after this entry.
     pub(super) fn compare_state(&mut self, m: usize, index: u64) -> Outcome {
-        let node = self.node(m);
+        let Some(node) = self.machine(m).node() else { return Ok(()) };
         let is_at_index = node.state().applied.0 == index && !node.is_applying() && !node.is_loading();
         if !is_at_index || self.members[m].is_bad {
             return Ok(());
@@ -279,10 +286,10 @@ impl Cluster {
 
     /// Checks that a member which gives up damaged files still has all entries that it has reported as durable.
     pub(super) fn check_repaired_log(&self, m: usize) -> Outcome {
-        if self.members[m].driver.as_ref().is_none_or(|driver| driver.is_flushing()) {
+        if self.machine(m).process.is_none() || self.is_flushing(m) {
             return Ok(());
         }
-        let mut disk = self.members[m].disk.clone();
+        let mut disk = self.machine(m).disk.clone();
         disk.lose_power();
 
         // A power failure may bring the damaged files back.
@@ -304,7 +311,8 @@ impl Cluster {
     pub(super) fn check_written(&self, m: usize, index: LogIndex) -> Outcome {
         let has_begun_while_bad =
             !self.past.bad_disks.is_empty() && !self.state_hashes.contains_key(&index.0);
-        if has_begun_while_bad || self.members[m].disk.counts.damaged > 0 {
+        if has_begun_while_bad || self.machine(m).process.is_none() || self.machine(m).disk.counts.damaged > 0
+        {
             return Ok(());
         }
         let found = self.found_after_power_loss(m)?;

@@ -12,10 +12,3 @@ mod runtime;
 pub use queue::Schedule;
 #[cfg(madsim)]
 pub use runtime::Schedule;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Task {
-    Clients,
-    /// The process of a member.
-    Member(usize),
-}

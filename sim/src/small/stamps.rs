@@ -17,6 +17,7 @@ use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::times::answer_of;
 use super::{Outcome, require};
 use crate::plan::{MS, SECOND};
+use crate::world::stalls::Writes;
 use crate::world::true_ms;
 
 const USERS: [&str; 3] = ["root", "ann", "bob"];
@@ -47,14 +48,22 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let is_old = cluster.rng.chance(0.3);
     let size = *cluster.rng.pick(&[1, 3, 3, 3]);
 
-    cluster.found(size, |member, rng| {
-        member.clock_ahead_ms = rng.below(2 * skew_ms as u64 + 1) as i64 - skew_ms;
-        member.setup.config.state_version_max = if is_old { STAMPS_SINCE - 1 } else { STATE_VERSION };
-        member.setup.config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
-        member.setup.config.limits.log_lag_bytes_max = member.setup.config.limits.log_tail_bytes_max;
-        member.setup.config.limits.checkpoint_log_bytes_min = *rng.pick(&[64 << 10, 1 << 20]);
-        member.setup.options.testing.sizes.record_bytes_max = *rng.pick(&[100, 64 << 10]);
-    })?;
+    let mut plan = cluster.draw_plan(size);
+    for member in &mut plan.members {
+        let rng = &mut cluster.rng;
+        member.state_version = if is_old { STAMPS_SINCE - 1 } else { STATE_VERSION };
+        member.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
+        member.limits.log_lag_bytes_max = member.limits.log_tail_bytes_max;
+        member.limits.checkpoint_log_bytes_min = *rng.pick(&[64 << 10, 1 << 20]);
+        member.sizes.record_bytes_max = *rng.pick(&[100, 64 << 10]);
+    }
+    cluster.equip(plan);
+
+    for m in 0..size {
+        let ahead_ms = cluster.rng.below(2 * skew_ms as u64 + 1) as i64 - skew_ms;
+        cluster.set_clock(m, ahead_ms);
+    }
+    cluster.start_founders()?;
     cluster.clocks.skew_ms = skew_ms;
     let mut script = Script {
         cluster,
@@ -101,21 +110,21 @@ impl Script<'_> {
     fn upgrade(&mut self) -> Outcome {
         for m in self.cluster.running() {
             self.cluster.pass_up_to(SECOND)?;
-            self.cluster.clocks.upgrade_ns.start = self.cluster.now_ns;
+            self.cluster.clocks.upgrade_ns.start = self.cluster.now_ns();
             self.cluster.kill(m);
-            self.cluster.members[m].setup.config.state_version_max = STATE_VERSION;
+            self.cluster.plan_mut(m).state_version = STATE_VERSION;
             self.cluster.start(m)?;
             self.cluster.settle("a cluster that is upgraded")?;
         }
 
         // A new leader waits for the reports of the others, which come twice a second.
         self.cluster.pass(SECOND)?;
-        self.cluster.clocks.upgrade_ns.end = self.cluster.now_ns;
+        self.cluster.clocks.upgrade_ns.end = self.cluster.now_ns();
         Ok(())
     }
 
     fn take_step(&mut self) -> Outcome {
-        let is_alone = self.cluster.members.len() == 1;
+        let is_alone = self.cluster.size() == 1;
         match self.cluster.rng.below(10) {
             0 => self.restart_leader(),
             1 => self.lead_with_wrong_clock(),
@@ -127,7 +136,8 @@ impl Script<'_> {
             }
             5 | 6 if !is_alone => self.hold_member_back(),
             7 if !is_alone => {
-                self.cluster.network.lost = Some(|message| matches!(message, PeerMessage::Forward { .. }));
+                self.cluster.world.network.lost =
+                    Some(|message| matches!(message, PeerMessage::Forward { .. }));
                 self.cluster.pass(2 * ELECTION_NS)
             }
             8 if !is_alone => self.take_over_with_wrong_clock(),
@@ -161,20 +171,20 @@ impl Script<'_> {
     fn lead_with_wrong_clock(&mut self) -> Outcome {
         self.await_answers()?;
         self.write_at_leader()?;
-        let from_ns = self.cluster.now_ns;
+        let from_ns = self.cluster.now_ns();
         let m = self.cluster.other_than(&[]);
         self.set_clock(m, self.error_ms)?;
         self.move_leader(m)?;
         self.cluster.pass_up_to(2 * SECOND)?;
         self.write_at_leader()?;
 
-        if self.cluster.members.len() > 1 && self.cluster.rng.chance(0.5) {
+        if self.cluster.size() > 1 && self.cluster.rng.chance(0.5) {
             let other = self.cluster.other_than(&[m]);
             self.move_leader(other)?;
         }
         self.set_clock(m, -self.error_ms)?;
         self.write_at_leader()?;
-        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns);
+        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns());
 
         // Nobody asks a member until it has applied the correction.
         self.cluster.pass(HEARTBEAT_NS)
@@ -184,24 +194,23 @@ impl Script<'_> {
     fn take_over_with_wrong_clock(&mut self) -> Outcome {
         self.await_answers()?;
         self.write_at_leader()?;
-        let from_ns = self.cluster.now_ns;
+        let from_ns = self.cluster.now_ns();
         let leader = self.cluster.settle("a cluster without faults")?;
         let successor = self.cluster.other_than(&[leader]);
 
-        let usual_ns = self.cluster.members[leader].flush_ns;
         for m in self.cluster.running().filter(|m| *m != successor) {
-            self.cluster.members[m].flush_ns = 1000 * SECOND;
+            self.cluster.world.stall_disk(m, Writes::Log);
         }
         self.cluster.pass_up_to(ELECTION_NS / 2)?;
 
-        self.cluster.members[successor].clock_ahead_ms += self.error_ms;
+        self.shift_clock(successor, self.error_ms);
         self.cluster.kill(leader);
-        self.cluster.members.iter_mut().for_each(|member| member.flush_ns = usual_ns);
+        (0..self.cluster.size()).for_each(|m| self.cluster.world.release_disk(m));
         self.write_at_leader()?;
 
-        self.cluster.members[successor].clock_ahead_ms -= self.error_ms;
+        self.shift_clock(successor, -self.error_ms);
         self.write_at_leader()?;
-        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns);
+        self.cluster.clocks.wrong_ns.push(from_ns..self.cluster.now_ns());
         self.cluster.start(leader)?;
         self.cluster.settle("a cluster without faults")?;
         self.cluster.pass(HEARTBEAT_NS)
@@ -216,9 +225,14 @@ impl Script<'_> {
         Ok(())
     }
 
-    fn set_clock(&mut self, m: usize, by_ms: i64) -> Outcome {
+    fn shift_clock(&mut self, m: usize, by_ms: i64) {
         self.cluster.log(|| format!("the clock of m{m} is set by {by_ms} ms"));
-        self.cluster.members[m].clock_ahead_ms += by_ms;
+        self.cluster.set_clock(m, self.cluster.clock_ahead_ms(m) + by_ms);
+    }
+
+    /// The member may also restart.
+    fn set_clock(&mut self, m: usize, by_ms: i64) -> Outcome {
+        self.shift_clock(m, by_ms);
         if self.cluster.rng.chance(0.4) {
             self.cluster.kill(m);
             self.cluster.start(m)?;
@@ -272,7 +286,7 @@ impl Script<'_> {
         self.trail_call = Some(self.ask_for_trail(m));
 
         for m in self.cluster.running() {
-            let unix_ms = true_ms(self.cluster.now_ns.saturating_sub(self.cluster.rng.below(5 * SECOND)));
+            let unix_ms = true_ms(self.cluster.now_ns().saturating_sub(self.cluster.rng.below(5 * SECOND)));
             self.cluster.ask(m, ChangesQuery::RevisionAt { unix_ms });
         }
     }
@@ -306,7 +320,7 @@ impl Script<'_> {
         self.cluster.pass(8 * SECOND)?;
         self.cluster.settle("a cluster without faults")?;
 
-        let asked_ms = true_ms(self.cluster.now_ns) - self.cluster.clocks.skew_ms;
+        let asked_ms = true_ms(self.cluster.now_ns()) - self.cluster.clocks.skew_ms;
         let m = self.cluster.other_than(&[]);
         self.cluster.ask(m, ChangesQuery::RevisionAt { unix_ms: asked_ms + 2 * self.cluster.clocks.skew_ms });
         self.cluster.pass(2 * HEARTBEAT_NS)?;

@@ -6,6 +6,7 @@ use holdfast_core::boundary::Note;
 use holdfast_core::request::CompactRequest;
 use holdfast_core::storage::checkpoint::CheckpointStep;
 use holdfast_core::{Effect, Input, Request};
+use holdfast_scenarios::{CrashTrigger, FlushFault, Occurrence};
 
 use super::Outcome;
 use super::calls::{NEVER, delete};
@@ -13,6 +14,10 @@ use super::cluster::{Cluster, HEARTBEAT_NS, LEDGER_NS, REQUEST_NS};
 use super::load::PREFIX;
 use super::network::Disorder;
 use crate::plan::{MS, SECOND};
+use crate::world::World;
+use crate::world::faults::pauses::suspend;
+use crate::world::machines::machine::PendingCrash;
+use crate::world::stalls::Writes;
 
 /// It outlasts the time limit of a request, and that of the ledger.
 const FAULT_NS_MAX: u64 = LEDGER_NS + 2 * SECOND;
@@ -22,6 +27,9 @@ const LONG_FAULT_CHANCE: f64 = 0.12;
 
 /// The load is no heavier than this.
 const INTERVAL_NS_MIN: u64 = 80 * MS;
+
+/// Of a disk that is slow, and not stalled.
+const FLUSH_NS_MAX: u64 = SECOND;
 
 const SKEW_MS_MAX: u64 = 2000;
 const CLOCK_ERRORS_MS: [i64; 4] = [-86_400_000, -600_000, 600_000, 86_400_000];
@@ -54,7 +62,6 @@ struct Storm<'a> {
 struct Usual {
     m: usize,
     flush_ns: u64,
-    step_ns: u64,
     clock_ahead_ms: i64,
 }
 
@@ -65,10 +72,8 @@ pub fn run(cluster: &mut Cluster, weights: Weights) -> Outcome {
     load.key_count = load.key_count.max(5);
     load.value_len_max = load.value_len_max.max(100);
 
-    let usual_of = |m: usize| {
-        let member = &cluster.members[m];
-        Usual { m, flush_ns: member.flush_ns, step_ns: member.step_ns, clock_ahead_ms: member.clock_ahead_ms }
-    };
+    let usual_of =
+        |m: usize| Usual { m, flush_ns: cluster.flush_ns(m), clock_ahead_ms: cluster.clock_ahead_ms(m) };
     let usual = cluster.running().map(usual_of).collect();
     let clock_error_ms = *cluster.rng.pick(&CLOCK_ERRORS_MS);
     let mut storm = Storm { cluster, usual, clock_error_ms, wrong_since_ns: None };
@@ -82,6 +87,9 @@ pub fn run(cluster: &mut Cluster, weights: Weights) -> Outcome {
         }
     }
 
+    // A flush that fails may only have begun.
+    storm.end_faults()?;
+    storm.cluster.pass(FLUSH_NS_MAX)?;
     storm.end_faults()?;
     storm.correct_clocks()
 }
@@ -120,12 +128,32 @@ impl Storm<'_> {
         ];
         let cluster = &mut *self.cluster;
 
-        match cluster.rng.below(6) {
+        match cluster.rng.below(9) {
             0 => cluster.kill(m),
             1 => cluster.lose_power(m),
             2 => cluster.running().for_each(|m| cluster.lose_power(m)),
-            3 if cluster.members[m].driver.is_some() => cluster.pause(m, duration_ns),
-            _ => cluster.members[m].fatal_effect = Some(*cluster.rng.pick(&FATAL_EFFECTS)),
+            3 if cluster.machine(m).process.is_some() => cluster.pause(m, duration_ns),
+            4 => {
+                let World { env, machines, checks, .. } = &mut cluster.world;
+                suspend(env, machines, checks, m, duration_ns);
+            }
+            5 => {
+                let crash = PendingCrash {
+                    trigger: *cluster.rng.pick(&CrashTrigger::ALL),
+                    occurrence: Occurrence::default(),
+                    skip: cluster.rng.below(4),
+                    power: cluster.rng.chance(0.5),
+                };
+                cluster.machine_mut(m).pending_crashes.push(crash);
+            }
+            6 => {
+                cluster.log(|| "members may be paused or ended between two slices of a job".to_owned());
+                let World { env, faults, .. } = &mut cluster.world;
+                env.plan.timing.strike = 0.5;
+                env.plan.timing.pause_ns = (MS, duration_ns);
+                faults.crashes_left = 1;
+            }
+            _ => cluster.machine_mut(m).fatal_effect = Some(*cluster.rng.pick(&FATAL_EFFECTS)),
         }
     }
 
@@ -153,51 +181,60 @@ impl Storm<'_> {
     fn report_round_trip(&mut self, added_ns: u64) {
         let longest_ns = self.cluster.network.round_trip_ns() + added_ns;
         for m in self.cluster.running() {
-            self.cluster.driver(m).inputs.push(Input::RoundTrip { longest_ns });
+            self.cluster.pass_input(m, Input::RoundTrip { longest_ns });
         }
     }
 
     fn strike_disk(&mut self, m: usize, duration_ns: u64) {
-        const FAULTS: [&str; 5] = [
-            "writes checkpoints slowly",
-            "fails the next step of a checkpoint",
-            "writes the ledger slowly",
-            "writes the log slowly",
-            "writes the log slowly",
-        ];
-        let Cluster { members, rng, .. } = self.cluster;
-        let member = &mut members[m];
-
-        // A write takes at least half of its longest time.
-        let kind = rng.below(FAULTS.len() as u64) as usize;
-        match kind {
-            0 => member.step_ns = duration_ns,
-            1 => member.failing_step_count = 1,
-            2 => member.ledger_ns = Some(2 * duration_ns),
-            _ => member.flush_ns = 2 * duration_ns,
-        }
-        self.cluster.log(|| format!("the disk of m{m} {}", FAULTS[kind]));
+        let cluster = &mut *self.cluster;
+        let fault = match cluster.rng.below(7) {
+            0 => {
+                cluster.world.stall_disk(m, Writes::Checkpoint);
+                "finishes no step of a checkpoint"
+            }
+            1 => {
+                cluster.machine_mut(m).failing_step_count = 1;
+                "fails the next step of a checkpoint"
+            }
+            2 => {
+                cluster.world.stall_disk(m, Writes::Ledger);
+                "finishes no write of the ledger"
+            }
+            3 => {
+                cluster.set_flush_ns(m, duration_ns.min(FLUSH_NS_MAX));
+                "is slow"
+            }
+            4 => {
+                cluster.machine_mut(m).disk.plan_flush_fault(Occurrence::default(), FlushFault::Fail);
+                "fails its next flush"
+            }
+            _ => {
+                cluster.world.stall_disk(m, Writes::Log);
+                "finishes no write of the log"
+            }
+        };
+        cluster.log(|| format!("the disk of m{m} {fault}"));
     }
 
     fn strike_clock(&mut self, m: usize) {
-        let Cluster { members, rng, clocks, now_ns, .. } = self.cluster;
-        let ahead_ms = if rng.chance(0.5) {
-            self.wrong_since_ns.get_or_insert(*now_ns);
+        let cluster = &mut *self.cluster;
+        let ahead_ms = if cluster.rng.chance(0.5) {
+            self.wrong_since_ns.get_or_insert(cluster.now_ns());
             self.clock_error_ms
         } else {
-            let skew_ms = rng.log_between(1, SKEW_MS_MAX).cast_signed();
-            clocks.skew_ms = clocks.skew_ms.max(skew_ms);
-            skew_ms * *rng.pick(&[1, -1])
+            let skew_ms = cluster.rng.log_between(1, SKEW_MS_MAX).cast_signed();
+            cluster.clocks.skew_ms = cluster.clocks.skew_ms.max(skew_ms);
+            skew_ms * *cluster.rng.pick(&[1, -1])
         };
 
-        members[m].clock_ahead_ms = ahead_ms;
+        cluster.set_clock(m, ahead_ms);
         let direction = if ahead_ms < 0 { "behind" } else { "ahead" };
-        self.cluster.log(|| format!("the clock of m{m} is {} ms {direction}", ahead_ms.abs()));
+        cluster.log(|| format!("the clock of m{m} is {} ms {direction}", ahead_ms.abs()));
     }
 
     fn strike_with_client(&mut self, m: usize) {
         let cluster = &mut *self.cluster;
-        if !cluster.members[m].is_serving() {
+        if !cluster.machine(m).is_serving() {
             return;
         }
 
@@ -224,13 +261,17 @@ impl Storm<'_> {
     fn end_faults(&mut self) -> Outcome {
         self.cluster.heal();
         self.report_round_trip(0);
-        for Usual { m, flush_ns, step_ns, .. } in self.usual.clone() {
-            let member = &mut self.cluster.members[m];
-            member.flush_ns = flush_ns;
-            member.step_ns = step_ns;
-            member.ledger_ns = None;
-            member.fatal_effect = None;
-            if member.driver.is_none() {
+        self.cluster.world.env.plan.timing.strike = 0.0;
+
+        for Usual { m, flush_ns, .. } in self.usual.clone() {
+            self.cluster.set_flush_ns(m, flush_ns);
+            self.cluster.world.release_disk(m);
+
+            let machine = self.cluster.machine_mut(m);
+            machine.disk.cancel_flush_faults();
+            machine.pending_crashes.clear();
+            machine.fatal_effect = None;
+            if machine.process.is_none() {
                 self.cluster.start(m)?;
             }
         }
@@ -240,16 +281,19 @@ impl Storm<'_> {
     /// Waits until no pause and no late packet is left. Then a leader with a right clock writes an entry.
     fn correct_clocks(&mut self) -> Outcome {
         for Usual { m, clock_ahead_ms, .. } in self.usual.clone() {
-            self.cluster.members[m].clock_ahead_ms = clock_ahead_ms;
+            self.cluster.set_clock(m, clock_ahead_ms);
         }
         self.cluster.load.interval_ns = None;
-        self.cluster.pass(self.cluster.disturbed_until_ns.saturating_sub(self.cluster.now_ns))?;
+        let world = &self.cluster.world;
+        let calm_ns =
+            world.machines.iter().map(|it| it.paused_until_ns).fold(world.network.busy_until_ns, u64::max);
+        self.cluster.pass(calm_ns.saturating_sub(self.cluster.now_ns()))?;
 
         let leader = self.cluster.settle("a cluster after a storm")?;
         if let Some(since_ns) = self.wrong_since_ns {
             let deletion = Request::DeleteRange(delete(PREFIX));
             self.cluster.succeed(leader, deletion, "the storm is over")?;
-            self.cluster.clocks.wrong_ns.push(since_ns..self.cluster.now_ns);
+            self.cluster.clocks.wrong_ns.push(since_ns..self.cluster.now_ns());
         }
         Ok(())
     }

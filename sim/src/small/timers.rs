@@ -22,7 +22,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 /// Moves the leadership, if there is another member. Returns whether it has.
 fn move_leader(cluster: &mut Cluster) -> Outcome<bool> {
     let leader = cluster.settle("a cluster without faults")?;
-    if cluster.members.len() == 1 {
+    if cluster.size() == 1 {
         return Ok(false);
     }
     let target = cluster.other_than(&[leader]);
@@ -42,13 +42,13 @@ struct Lease {
 fn grant(cluster: &mut Cluster, id: i64, ttl: u64) -> Outcome<Lease> {
     let id = LeaseId(id);
     let m = cluster.other_than(&[]);
-    let sent_ns = cluster.now_ns;
+    let sent_ns = cluster.now_ns();
     cluster.succeed(
         m,
         Request::LeaseGrant(LeaseGrantRequest { id, ttl: ttl as i64 }),
         "nothing is broken",
     )?;
-    let acknowledged_ns = cluster.now_ns;
+    let acknowledged_ns = cluster.now_ns();
 
     let put = PutRequest { lease: id, ..cluster.calls.put(&format!("held/{id}"), 10) };
     cluster.succeed(m, Request::Put(put), "the lease is new")?;
@@ -64,7 +64,7 @@ fn check_end(cluster: &mut Cluster, watcher: usize, lease: &Lease, latest_ns: u6
             events.find(|(_, event)| event.kind == EventKind::Delete && *event.kv.key == *key.as_bytes());
         end.map(|(at_ns, _)| *at_ns)
     };
-    cluster.pass(latest_ns.saturating_sub(cluster.now_ns))?;
+    cluster.pass(latest_ns.saturating_sub(cluster.now_ns()))?;
 
     let name = format!("lease {:x}, with a TTL of {},", lease.id.0, ms(lease.ttl_ns));
     let ended_ns = ended_ns(cluster).filter(|ended_ns| *ended_ns <= latest_ns);
@@ -95,7 +95,7 @@ fn expire_leases(cluster: &mut Cluster) -> Outcome {
     let per_s = 2 * cluster.rng.between(3, 30);
     let size = *cluster.rng.pick(&[1, 3]);
     cluster.found(size, |member, _| {
-        let sizes = &mut member.setup.options.testing.sizes;
+        let sizes = &mut member.sizes;
         sizes.window_revokes_max = per_s as u32 / 2;
         sizes.pending_revokes_max = 4;
         sizes.spread_leases_min = per_s as u32;
@@ -113,7 +113,7 @@ fn expire_leases(cluster: &mut Cluster) -> Outcome {
 
     // "A new leader gives each lease its full TTL again, plus an election timeout."
     let has_moved = cluster.rng.chance(0.5) && move_leader(cluster)?;
-    let inherited_ns = if has_moved { cluster.now_ns + ELECTION_NS } else { 0 };
+    let inherited_ns = if has_moved { cluster.now_ns() + ELECTION_NS } else { 0 };
     let backlog_ns = (4 * LEASE_COUNT / (3 * per_s) + u64::from(LEASE_COUNT > per_s / 2)) * SECOND;
     let slack_ns = 2 * HEARTBEAT_NS + LEASE_COUNT * cluster.round_ns() + backlog_ns;
 
@@ -139,9 +139,9 @@ fn expire_leases(cluster: &mut Cluster) -> Outcome {
 /// Renews a lease, which must then report its whole TTL.
 fn renew(cluster: &mut Cluster, lease: &mut Lease) -> Outcome {
     let m = cluster.other_than(&[]);
-    lease.sent_ns = cluster.now_ns;
+    lease.sent_ns = cluster.now_ns();
     cluster.succeed(m, Request::LeaseKeepAlive { id: lease.id }, "nothing is broken")?;
-    lease.acknowledged_ns = cluster.now_ns;
+    lease.acknowledged_ns = cluster.now_ns();
 
     let response =
         cluster.succeed(m, Request::LeaseTimeToLive { id: lease.id, keys: false }, "nothing is broken")?;
@@ -160,7 +160,7 @@ fn renew(cluster: &mut Cluster, lease: &mut Lease) -> Outcome {
 /// With `LeaseCheckpoint`, a new leader adds only the time since the last checkpoint, and an election timeout.
 fn inherit_long_lease(cluster: &mut Cluster) -> Outcome {
     const INTERVAL_NS: u64 = SECOND;
-    cluster.found(3, |member, _| member.setup.config.lease_checkpoint_ns = Some(INTERVAL_NS))?;
+    cluster.found_with(3, |plan, _| plan.settings.lease_checkpoint_ns = Some(INTERVAL_NS))?;
     let watcher = cluster.watch(0, "held/", 0);
     let mut lease = grant(cluster, 100, 15)?;
 
@@ -208,17 +208,17 @@ fn compacted(cluster: &Cluster) -> i64 {
 /// As in etcd, the history is between one and two periods long, and the hashes of compactions are compared.
 fn compact_by_age(cluster: &mut Cluster) -> Outcome {
     let retention_ns = cluster.rng.between(1, 3) * SECOND;
-    cluster.found(3, |member, _| {
-        member.setup.config.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
-        member.setup.config.integrity.compaction_ns = Some(retention_ns);
+    cluster.found_with(3, |plan, _| {
+        plan.settings.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
+        plan.settings.integrity.compaction_ns = Some(retention_ns);
     })?;
     cluster.begin_load(60 * MS, 10, 50)?;
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
 
     let has_moved = run_periods(cluster, retention_ns, |cluster| {
         let oldest =
-            revision_at(cluster, cluster.now_ns.saturating_sub(5 * retention_ns / 2 + 3 * HEARTBEAT_NS));
-        let youngest = revision_at(cluster, cluster.now_ns.saturating_sub(retention_ns / 2)).max(1);
+            revision_at(cluster, cluster.now_ns().saturating_sub(5 * retention_ns / 2 + 3 * HEARTBEAT_NS));
+        let youngest = revision_at(cluster, cluster.now_ns().saturating_sub(retention_ns / 2)).max(1);
         require!(
             "auto_compaction",
             "timer-history-has-its-age",
@@ -232,7 +232,7 @@ fn compact_by_age(cluster: &mut Cluster) -> Outcome {
 
     let count =
         cluster.notes(since_ns).filter(|(_, note)| matches!(note, Note::AutoCompaction { .. })).count();
-    let count_max = ((cluster.now_ns - since_ns) / retention_ns) as usize + 1 + usize::from(has_moved);
+    let count_max = ((cluster.now_ns() - since_ns) / retention_ns) as usize + 1 + usize::from(has_moved);
     require!(
         "busy",
         "timer-one-compaction-a-period",
@@ -248,18 +248,21 @@ fn compact_by_count(cluster: &mut Cluster) -> Outcome {
     let every_ns = cluster.rng.between(1, 2) * SECOND;
     // With equal intervals, a compaction would come in the middle of each comparison.
     let comparison_ns = every_ns * 7 / 10;
-    cluster.found(3, |member, rng| {
-        member.setup.config.auto_compaction = Some(AutoCompaction::Revision { retention, every_ns });
-        member.setup.config.integrity.periodic_ns = Some(comparison_ns);
-        member.setup.config.integrity.initial = true;
-        member.flush_ns *= rng.between(1, 4);
+    cluster.found_with(3, |plan, rng| {
+        plan.settings.auto_compaction = Some(AutoCompaction::Revision { retention, every_ns });
+        plan.settings.integrity.periodic_ns = Some(comparison_ns);
+        plan.settings.integrity.initial = true;
+        for member in &mut plan.members {
+            let flush_ns = member.disk.sync_ns.1 * rng.between(1, 4);
+            member.disk.sync_ns = (flush_ns / 2, flush_ns);
+        }
     })?;
     cluster.begin_load(60 * MS, 10, 50)?;
-    let since_ns = cluster.now_ns;
+    let since_ns = cluster.now_ns();
 
     let has_moved = run_periods(cluster, every_ns, |cluster| {
-        let least =
-            revision_at(cluster, cluster.now_ns.saturating_sub(2 * every_ns + 3 * HEARTBEAT_NS)) - retention;
+        let least = revision_at(cluster, cluster.now_ns().saturating_sub(2 * every_ns + 3 * HEARTBEAT_NS))
+            - retention;
         let most = (cluster.node(0).gauges().revision - retention).max(1);
         require!(
             "auto_compaction",
@@ -286,7 +289,7 @@ fn check_comparisons(
         _ => None,
     });
     let counts: Vec<u32> = counts.collect();
-    let due_count = ((cluster.now_ns - since_ns) / interval_ns) as usize;
+    let due_count = ((cluster.now_ns() - since_ns) / interval_ns) as usize;
     let allowed = due_count - 1 - usize::from(has_moved)..=due_count + 1 + usize::from(has_moved);
 
     // A periodic comparison counts the other members, unless a compaction comes in between.

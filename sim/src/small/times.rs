@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use holdfast_core::base::{Key, Revision};
 use holdfast_core::internal::changes::{
-    self, ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, Position, TimeInLog, TrailEntry,
+    self, ASKED_MAX, ChangesAnswer, ChangesQuery, NoStamp, Position, ShownStamp, TimeInLog, TrailEntry,
 };
 use holdfast_core::internal::stamp::{Author, Cause, Stamp, StampedClient};
 use holdfast_core::internal::state::State;
@@ -40,7 +40,8 @@ pub(super) struct KeyChange {
 impl Cluster {
     /// Checks the times and authors of a cluster whose members have all applied the same changes.
     pub(super) fn check_times(&mut self) -> Outcome {
-        let times: Vec<i64> = (0..40).map(|_| true_ms(self.rng.below(self.now_ns))).collect();
+        let now_ns = self.now_ns();
+        let times: Vec<i64> = (0..40).map(|_| true_ms(self.rng.below(now_ns))).collect();
 
         let first = self.running().next().expect("the cluster serves");
         let state = self.node(first).state();
@@ -95,10 +96,18 @@ impl Cluster {
         let number = self.ask(m, query);
         self.await_reply(number)?.ok();
 
-        let stamps =
-            known.iter().map(|change| change.stamp.clone().map(Into::into).ok_or(NoStamp::NotRecorded));
-        let expected = ChangesAnswer::Stamps { stamps: stamps.collect(), hides_authors: false };
-        let is_equal = answer_of(&self.calls.list[number]) == Some(&expected);
+        // An automatic compaction may have come between the question and the answer.
+        let left = key_changes(self.node(m).state());
+        let is_right = |(change, shown): (&KeyChange, &Result<ShownStamp, NoStamp>)| {
+            *shown == change.stamp.clone().map(Into::into).ok_or(NoStamp::NotRecorded)
+                || (*shown == Err(NoStamp::NoSuchChange) && !left.contains(change))
+        };
+        let is_equal = match answer_of(&self.calls.list[number]) {
+            Some(ChangesAnswer::Stamps { stamps, hides_authors: false }) => {
+                stamps.len() == known.len() && known.iter().zip(stamps).all(is_right)
+            }
+            _ => false,
+        };
         require!("read", "stamp-shown", is_equal, "m{m} shows other stamps than it has");
         Ok(())
     }
@@ -132,16 +141,16 @@ impl Cluster {
     fn span_ns(&self, number: usize) -> RangeInclusive<u64> {
         let call = &self.calls.list[number];
         let reply = call.reply.as_ref().filter(|reply| reply.result.is_ok());
-        call.sent_ns..=reply.map_or(self.now_ns, |reply| reply.at_ns)
+        call.sent_ns..=reply.map_or(self.now_ns(), |reply| reply.at_ns)
     }
 
     fn touches_wrong_clock(&self, span_ns: &RangeInclusive<u64>) -> bool {
         // The clock that ends it also hides the times that it contradicts by its skew.
         let margin_ns = 2 * self.clocks.skew_ms as u64 * MS;
-        self.clocks
-            .wrong_ns
-            .iter()
-            .any(|it| it.start <= *span_ns.end() + margin_ns && *span_ns.start() <= it.end + margin_ns)
+
+        // After a suspension, the wall clock of a machine seems to have jumped.
+        let mut wrong_ns = self.clocks.wrong_ns.iter().chain(&self.world.env.history.suspensions);
+        wrong_ns.any(|it| it.start <= *span_ns.end() + margin_ns && *span_ns.start() <= it.end + margin_ns)
     }
 
     pub(super) fn check_change(&self, calls: &BTreeMap<i64, usize>, change: &KeyChange) -> Outcome {

@@ -1,6 +1,7 @@
 //! Starts processes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 
 use bytes::Bytes;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
@@ -24,6 +25,7 @@ use super::faults::damage::{damage_at_rest, schedule_flip};
 use super::machines::machine::Machine;
 use super::machines::process::{Process, ProcessClock};
 use super::machines::storage::{DiskQueueKind, Done, Storage};
+use super::observations::Observation;
 use crate::checks::cluster::downgrades::OLDER;
 use crate::checks::cluster::recovery::check_skipped;
 use crate::checks::cluster::to_etcd::check_conversion;
@@ -44,9 +46,17 @@ pub fn name(m: usize) -> String {
     format!("m{m}")
 }
 
+pub fn peer_url(m: usize) -> String {
+    format!("http://m{m}:2380")
+}
+
+fn client_url(m: usize) -> String {
+    format!("http://m{m}:2379")
+}
+
 /// The initial cluster with which member `m` of `size` starts.
 pub fn bootstrap(m: usize, size: usize) -> Bootstrap {
-    let members = (0..size).map(|m| (name(m), vec![format!("http://m{m}:2380")]));
+    let members = (0..size).map(|m| (name(m), vec![peer_url(m)]));
     Bootstrap { token: "sim".to_owned(), members: members.collect(), name: name(m) }
 }
 
@@ -60,7 +70,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
     let member = plan.member(m);
     Config {
         name: plan.names.of(m),
-        client_urls: vec![format!("http://m{m}:2379")],
+        client_urls: vec![client_url(m)],
         heartbeat_ns: plan.settings.heartbeat_ns,
         lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
         auto_compaction: plan.settings.auto_compaction,
@@ -94,10 +104,10 @@ pub fn recover_disk(disk: &SimDisk, version_max: u32) -> Result<Recovered, Recov
 pub fn check_not_older(
     disk: &SimDisk,
     found: Option<&Found>,
-    watermark: Option<Vec<u8>>,
+    watermark: Option<&[u8]>,
     served_epoch: Option<u64>,
 ) -> Result<(), Loss> {
-    recover::check_not_older(found, EarlierRuns::new(watermark.as_deref(), served_epoch), &mut source(disk))
+    recover::check_not_older(found, EarlierRuns::new(watermark, served_epoch), &mut source(disk))
 }
 
 fn source(disk: &SimDisk) -> impl Source<Error = &'static str> {
@@ -151,28 +161,39 @@ impl World {
         };
         let found = recovered.found.as_ref();
         let Machine { disk, directory, .. } = &self.machines[m];
-        let watermark = directory.watermark.map(|mark| mark.encode());
-        if let Err(loss) = check_not_older(disk, found, watermark, directory.past_size.map(|past| past.epoch))
-        {
+        let served_epoch = directory.past_size.map(|past| past.epoch);
+        if let Err(loss) = check_not_older(disk, found, directory.watermark.as_deref(), served_epoch) {
             return self.refuse(m, loss.to_string());
         }
+        if self.env.is_attended()
+            && let Some(record) = &mut self.env.record
+        {
+            record.logs.insert(m, found.map(|found| found.log.entries.clone()).unwrap_or_default());
+        }
+        if self.checks.have_ended || self.check_found(m, found) {
+            self.catch_up_and_open(m, recovered);
+        }
+    }
+
+    /// Compares what a start has found with what the member had written. Returns whether the start goes on.
+    fn check_found(&mut self, m: usize, found: Option<&Found>) -> bool {
         if found.is_some_and(|found| !self.may_start_without_last_append(m, found)) {
             self.env.excuses.count(Exception::VanishedAppend);
-            return self
-                .refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
+            self.refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
+            return false;
         }
         check_conversion(&mut self.env, m, &self.machines[m].disk);
         copy_disk(&self.env, &mut self.machines, m);
+
         match self.checks.logs[m].restart(found) {
             Ok(lost) => self.env.counts.entries_lost += lost,
             Err(error) => {
-                return self.env.fail(
-                    "recovery",
-                    error.rule,
-                    format!("{m}: {error}", m = self.env.plan.names.of(m)),
-                );
+                let what = format!("{m}: {error}", m = self.env.plan.names.of(m));
+                self.env.fail("recovery", error.rule, what);
+                return false;
             }
         }
+
         let term = found.map_or(0, |found| found.log.hard.term.0);
         if self.checks.is_forced(m) {
             self.checks.forget_elections_after(term.max(self.checks.logs[m].base().1));
@@ -186,13 +207,15 @@ impl World {
             self.env.counts.restored_checkpoints += 1;
             self.env.marks.hit(Mark::CheckpointRestored);
         }
-        self.catch_up_and_open(m, recovered);
+        true
     }
 
-    /// Half of the starts leave the whole log to the node. The others apply a long one first, as the server does.
+    /// In the full mix, half of the starts leave the whole log to the node. All others apply a long one first, as the
+    /// server does.
     fn catch_up_and_open(&mut self, m: usize, recovered: Recovered) {
         let found = recovered.found.as_ref();
-        if !self.env.random.rng_for("catch up", m as u64, self.machines[m].run_count).chance(0.5) {
+        let mut rng = self.env.random.rng_for("catch up", m as u64, self.machines[m].run_count);
+        if !self.env.is_attended() && !rng.chance(0.5) {
             return self.open(m, recovered);
         }
         let disk = &self.machines[m].disk;
@@ -207,6 +230,7 @@ impl World {
         check_skipped(&mut self.env, m, disk, &read, found.map_or(LogIndex(0), Found::checkpoint_index));
         match caught_up {
             Ok(recovered) => self.open(m, recovered),
+            Err(error) if self.checks.have_ended => self.refuse(m, error.to_string()),
             Err(error) => self.env.fail(
                 "recovery",
                 "readable-log-applies",
@@ -231,16 +255,12 @@ impl World {
 
     fn open(&mut self, m: usize, recovered: Recovered) {
         let release = self.choose_release(m);
-        let config = Config { cluster_version: release, ..config(&self.env.plan, m, self.machines[m].id) };
         let found = recovered.found.as_ref();
+        let config = Config { cluster_version: release, ..self.config_of_machine(m, found) };
         let layout = recover::layout(config.identity, self.env.plan.member(m).layout, found);
         let checkpoint_index = found.map_or(LogIndex(0), |found| found.checkpoint_index());
-        let is_forced = self.checks.is_forced(m);
-        let boot = match recovered.found {
-            Some(found) if is_forced => Boot::ForceNewCluster(Box::new(found)),
-            Some(found) => Boot::Existing(Box::new(found), self.machines.start_config(&self.env, m)),
-            None => Boot::Fresh(self.machines.start_config(&self.env, m)),
-        };
+        let boot = self.boot(m, recovered.found);
+
         let run = self.env.history.runs.len();
         let from = self.env.moment();
         self.env.history.runs.push(ProcessRun { member: m, from, until: None });
@@ -248,16 +268,21 @@ impl World {
         let seed = derive(derive(self.env.plan.seed, m as u64), self.machines[m].run_count);
         self.machines[m].run_count += 1;
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
-        let node =
-            match Node::open_with(config.clone(), &self.options(m), boot, seed, Instant(clock_offset_ns)) {
-                Ok(node) => node,
-                Err(BootError::Removed { .. }) if self.checks.configs.is_removed(self.machines[m].id) => {
-                    self.env.marks.hit(Mark::RemovedMemberRefused);
-                    return self.switch_off(m, "because it was removed");
-                }
-                Err(error) => return self.refuse(m, error.to_string()),
-            };
-        if is_forced {
+        let opened = Node::open_with(config.clone(), &self.options(m), boot, seed, Instant(clock_offset_ns));
+        let is_removed = self.checks.configs.is_removed(self.machines[m].id) && !self.env.is_attended();
+        let node = match opened {
+            Ok(node) => node,
+            Err(BootError::Removed { .. }) if is_removed => {
+                self.env.marks.hit(Mark::RemovedMemberRefused);
+                return self.switch_off(m, "because it was removed");
+            }
+            Err(error) => return self.refuse(m, error.to_string()),
+        };
+        if let Err(why) = self.check_start(m, &node) {
+            return self.refuse(m, why);
+        }
+
+        if self.checks.is_forced(m) {
             self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
         }
         let applied = node.state().applied;
@@ -275,8 +300,10 @@ impl World {
         if self.env.has_timelines {
             self.machines[m].begin_timeline(&self.env, &config);
         }
-        self.checks.observe_release(&mut self.env, m);
-        self.checks.observe_first_state(&mut self.env, &self.machines, m, checkpoint_index, applied);
+        self.check(|checks, env, machines| {
+            checks.observe_release(env, m);
+            checks.observe_first_state(env, machines, m, checkpoint_index, applied);
+        });
         self.follow_member_changes();
         self.restore_past_revisions(m);
         self.compare_with_etcd(m);
@@ -284,6 +311,56 @@ impl World {
         schedule_flip(&mut self.env, &self.machines, m, run);
         self.machines.schedule_tick(&mut self.env, m);
         self.machines.schedule_turn_now(&mut self.env, m);
+    }
+
+    /// A directory with data has its own identity.
+    fn config_of_machine(&self, m: usize, found: Option<&Found>) -> Config {
+        let Machine { id, flags, .. } = &self.machines[m];
+        let of_flags = Identity { cluster_id: flags.cluster_id, member_id: *id };
+        Config {
+            name: self.env.plan.names.of(flags.name_of),
+            client_urls: vec![client_url(flags.client_url_of)],
+            identity: found.map_or(of_flags, |found| found.identity),
+            ..config(&self.env.plan, m, *id)
+        }
+    }
+
+    fn boot(&self, m: usize, found: Option<Found>) -> Boot {
+        let is_forced = self.checks.is_forced(m) || self.machines[m].flags.is_forced;
+        match found {
+            Some(found) if is_forced => Boot::ForceNewCluster(Box::new(found)),
+            Some(found) => Boot::Existing(Box::new(found), self.machines.start_config(m)),
+            None => Boot::Fresh(self.machines.start_config(m)),
+        }
+    }
+
+    /// What the server checks after it has opened its node. Before it forces a new cluster, it asks the others whether
+    /// they run. Errors: why the start is refused.
+    fn check_start(&self, m: usize, node: &Node) -> Result<(), String> {
+        node.check_owner().map_err(|loss| loss.to_string())?;
+        if !self.machines[m].flags.is_forced {
+            return Ok(());
+        }
+
+        let reached = (0..self.machines.len()).filter(|other| !self.network.is_silent(m, *other));
+        let others = reached.filter_map(|other| self.machines[other].node());
+        let running = others.filter(|other| node.counts_as_running(&other.introduction(node.id())));
+        let running: Vec<MemberId> = running.map(Node::id).collect();
+        node.check_forced_start(&running).map_err(|refusal| refusal.to_string())
+    }
+
+    /// Why a member would refuse to start from these files, if it would.
+    pub fn refusal_of(&self, m: usize, disk: &SimDisk) -> Option<String> {
+        let open = || -> Result<(), Box<dyn Error>> {
+            let found = recover_disk(disk, self.env.plan.member(m).state_version)?.found;
+            let directory = &self.machines[m].directory;
+            check_not_older(disk, found.as_ref(), directory.watermark.as_deref(), None)?;
+
+            let config = self.config_of_machine(m, found.as_ref());
+            let node = Node::open_with(config, &self.options(m), self.boot(m, found), 0, Instant(0))?;
+            Ok(node.check_owner()?)
+        };
+        open().err().map(|error| error.to_string())
     }
 
     /// Removes incomplete files of the previous run of the process.
@@ -302,6 +379,9 @@ impl World {
         self.env.log(Some(m), Class::Start, |names| {
             format!("{m} refuses its data directory: {why}", m = names.of(m))
         });
+        if self.env.is_attended() {
+            return self.env.observe(m, || Observation::Refusal(why));
+        }
         if self.machines[m].disk.counts.damaged == 0 && !self.machines[m].directory.is_mishandled {
             let what =
                 format!("{m} refuses a data directory without damage: {why}", m = self.env.plan.names.of(m));
@@ -367,6 +447,7 @@ impl World {
             response_budget_bytes: member.client_memory_bytes,
             event_budget_bytes: member.event_budget_bytes(),
             free_space_retention_ns: member.free_space_ns,
+            prefix_quotas: member.quota_rules.clone(),
             reads_checkpoints: member.reads_checkpoints,
             past_size: directory.past_size,
 
@@ -381,8 +462,7 @@ impl World {
                 imitates_etcd: member.runs_etcd,
                 records_proposals: true,
             },
-            // The worlds of bad disks have the members that could object.
-            objection_wait_ns: 0,
+            objection_wait_ns: plan.settings.objection_wait_ns,
             ..Options::default()
         }
     }

@@ -10,7 +10,7 @@ pub mod streams;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use holdfast_core::base::LeaseId;
+use holdfast_core::base::{LeaseId, WaiterId};
 use holdfast_core::internal::members::derive_added_member_id;
 use holdfast_core::request::{
     AuthRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request,
@@ -27,6 +27,7 @@ use crate::checks::cluster::Checks;
 use crate::history::Op;
 use crate::marks::Mark;
 use crate::plan::{MS, Plan, Routing};
+use crate::workload::greedy::is_greedy;
 use crate::workload::{AuthWorkload, Workload, root};
 use admin::Admin;
 use greedy::GreedyClient;
@@ -38,6 +39,9 @@ const FINAL_CLIENT: u32 = 0;
 
 /// Time after which a client of the final reads tries again to connect.
 pub const RECONNECT_NS: u64 = 10 * MS;
+
+/// The time that a client takes to read if it has stopped reading.
+pub const NEVER: u64 = u64::MAX;
 
 /// All clients: random ones, those of a script, watch clients, operators, and the greedy one.
 pub struct Clients {
@@ -64,6 +68,8 @@ pub struct Client {
     pub member: Option<usize>,
     /// It sends one request for a step of the script, and no others.
     pub is_scripted: bool,
+    /// How long it takes to read a large response. `None`: that is drawn.
+    pub reading_ns: Option<u64>,
 }
 
 impl Client {
@@ -181,8 +187,31 @@ impl Clients {
         }
     }
 
+    /// Whether the client of a request has a pace of its own, and has not stopped reading.
+    pub fn is_reading(&self, env: &Environment, op: usize) -> bool {
+        self.list[env.history.ops[op].client as usize].reading_ns.is_some_and(|ns| ns != NEVER)
+    }
+
     /// Sends a request. Returns its number.
     pub fn send_request(
+        &mut self,
+        env: &mut Environment,
+        machines: &mut Machines,
+        client: u32,
+        member: usize,
+        sent: (Request, Credentials),
+    ) -> u32 {
+        let op = self.begin_request(env, machines, client, member, sent);
+        let (low, high) = env.plan.timing.client_delay_ns;
+        let delay_ns = env.random.rng_for("way", member as u64, env.clock.now_ns).between(low, high);
+        if machines[member].reaches_clients() {
+            env.clock.schedule_after(delay_ns, Event::Arrive { op });
+        }
+        op
+    }
+
+    /// Adds a request to the history. It has not arrived at its member yet.
+    pub fn begin_request(
         &mut self,
         env: &mut Environment,
         machines: &mut Machines,
@@ -203,8 +232,11 @@ impl Clients {
         {
             machines.announce(added);
         }
+        // To a node, the greedy client is one client, and all others together are another.
+        let waiter = WaiterId::of_client(is_greedy(&request).into(), op.into());
         env.history.ops.push(Op {
             client,
+            waiter,
             member,
             run,
             credentials,
@@ -215,11 +247,6 @@ impl Clients {
         });
         self.list[client as usize].waits_for = Some(op);
         self.workload.learn_from_request(&env.history.ops[op as usize].request);
-        let (low, high) = env.plan.timing.client_delay_ns;
-        let delay_ns = env.random.rng_for("way", member as u64, env.clock.now_ns).between(low, high);
-        if machines[member].reaches_clients() {
-            env.clock.schedule_after(delay_ns, Event::Arrive { op });
-        }
         op
     }
 

@@ -8,6 +8,7 @@ use super::World;
 use super::environment::Phase;
 use super::event::Event;
 use super::faults::pick_member;
+use super::observations::Observation;
 use super::wipes::reports_data_loss;
 use crate::checks::cluster::members::is_quorum;
 use crate::marks::Mark;
@@ -53,7 +54,7 @@ impl World {
     }
 
     pub fn end_run(&mut self, m: usize, power: bool, why: &str) {
-        if !self.stop_process(m, power, why) {
+        if !self.stop_process(m, power, why) || self.env.is_attended() {
             return;
         }
         let pause_ns = match self.env.phase {
@@ -119,6 +120,7 @@ impl World {
         let at = self.env.moment();
         self.env.history.runs[run].until = Some(at);
         self.checks.end_run(m);
+        self.env.observe(m, || Observation::End);
         self.machines[m].paused_until_ns = 0;
         self.end_connections(m, run);
     }
@@ -177,6 +179,13 @@ impl World {
     /// later version of the state.
     pub fn on_halt(&mut self, m: usize, halt: &Halt) {
         let why = &halt.to_string();
+        if self.env.is_attended() {
+            let verdict = self.machines[m].node().expect("it has asked to stop").verdict().clone();
+            self.env.observe(m, || Observation::Halt(halt.clone(), Box::new(verdict)));
+            self.spread_evidence(m);
+            return self.stop_itself(m, why);
+        }
+
         let is_damaged = self.machines[m].disk.counts.damaged > 0;
         match halt {
             Halt::BadData(grounds) => match grounds.reason {
@@ -222,11 +231,15 @@ impl World {
         self.stop_removed_member(m, why);
     }
 
-    /// An operator may restart a removed member, and then see why it does not run.
-    fn stop_removed_member(&mut self, m: usize, why: &str) {
-        let Some(process) = self.machines[m].process.take() else { return };
+    fn stop_itself(&mut self, m: usize, why: &str) {
+        let process = self.machines[m].process.take().expect("it has asked to stop");
         self.env.log(Some(m), Class::Crash, |names| format!("{m} stops: {why}", m = names.of(m)));
         self.close_run(m, process.run);
+    }
+
+    /// An operator may restart a removed member, and then see why it does not run.
+    fn stop_removed_member(&mut self, m: usize, why: &str) {
+        self.stop_itself(m, why);
 
         let is_repeated = std::mem::replace(&mut self.machines[m].has_met_removal, true);
         self.env.marks.hit_if(Mark::RemovedMemberRefused, is_repeated);

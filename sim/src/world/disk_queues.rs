@@ -4,7 +4,8 @@ use holdfast_core::boundary::CheckpointStep;
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
-use super::event::{Completion, Event};
+use super::event::{Completion, ProcessEvent};
+use super::machines::machine::Machine;
 use super::machines::storage::{DiskQueueKind, Done, QueueProgress};
 use crate::describe::in_words;
 use crate::disk::DiskError;
@@ -19,6 +20,10 @@ impl World {
     /// Performs the operations of a queue until it waits for the disk or is empty.
     pub(super) fn run_queue(&mut self, m: usize, kind: DiskQueueKind) {
         loop {
+            if kind == DiskQueueKind::Checkpoint && self.begins_failing_step(m) {
+                return self.on_failed(m, kind, Done::Checkpointed, DiskError::NoSpace);
+            }
+
             let Some(process) = &mut self.machines[m].process else { return };
             match kind {
                 DiskQueueKind::Log => {
@@ -56,17 +61,36 @@ impl World {
                     }
                 }
                 QueueProgress::Waits(takes_ns) => {
-                    let run = process.run as u32;
+                    let run = process.run;
                     if self.machines.reaches_crash_point(&self.env, m) {
                         return self.crash_at_point(m);
                     }
-                    return self.env.clock.schedule_after(takes_ns, Event::DiskQueue { run, kind });
+                    return self.env.clock.schedule_after(takes_ns, ProcessEvent::DiskQueue(kind).of(run));
                 }
                 QueueProgress::Finished(done) => self.on_done(m, done),
                 QueueProgress::Failed(done, error) => return self.on_failed(m, kind, done, error),
                 QueueProgress::Full => return self.on_full(m, kind),
             }
         }
+    }
+
+    /// Drops the next step of a checkpoint, if a script lets it fail. The removal of a file needs no space.
+    fn begins_failing_step(&mut self, m: usize) -> bool {
+        let Machine { process: Some(process), failing_step_count: count @ 1.., .. } = &mut self.machines[m]
+        else {
+            return false;
+        };
+        let storage = &mut process.storage;
+        let needs_space =
+            storage.checkpoint_waiting.as_ref().is_some_and(|it| !matches!(it, CheckpointStep::Abort));
+        if !needs_space || !storage.checkpoint_queue.is_idle() {
+            return false;
+        }
+
+        *count -= 1;
+        storage.feed_checkpoint_queue();
+        storage.checkpoint_queue.fail();
+        true
     }
 
     /// Handles a full disk. A write of the log waits until an operator frees space, as in
@@ -78,7 +102,7 @@ impl World {
             let done = process.storage.queue(kind).fail();
             return self.on_failed(m, kind, done, DiskError::NoSpace);
         }
-        let run = process.run as u32;
+        let run = process.run;
         self.env.marks.hit(Mark::LogWaitedForSpace);
         let space_at_ns = self.machines[m].space_at_ns.unwrap_or_else(|| {
             let waits_ns =
@@ -90,7 +114,7 @@ impl World {
         if machine.space_at_ns.is_none() {
             machine.disk.faults.capacity_bytes *= 2;
         }
-        self.env.clock.schedule_after(FULL_DISK_PAUSE_NS, Event::DiskQueue { run, kind });
+        self.env.clock.schedule_after(FULL_DISK_PAUSE_NS, ProcessEvent::DiskQueue(kind).of(run));
     }
 
     fn on_done(&mut self, m: usize, done: Done) {
@@ -98,12 +122,12 @@ impl World {
         let process = machine.process.as_mut().expect("it is running");
         match done {
             Done::Appended { through } => {
-                machine.directory.last_append.clone_from(&process.storage.append_at);
+                machine.directory.last_append.clone_from(&process.storage.last_append);
                 machine.directory.has_damaged_end = false;
                 let epochs = [process.node.epoch(), machine.directory.past_size.map_or(0, |past| past.epoch)];
                 let watermark = process.storage.layout.watermark(epochs).expect("an append was planned");
                 if watermark.is_due_after(process.storage.watermark.replace(watermark).as_ref()) {
-                    machine.directory.watermark = Some(watermark);
+                    machine.directory.watermark = Some(watermark.encode().into());
                 }
                 process.storage.feed_spare_queue();
                 self.checks.logs[m].on_durable(through.0);

@@ -1,6 +1,6 @@
 //! The environment of all parts of the world: the plan, the time, random numbers, and what is written down about a run.
 
-mod clock;
+pub(crate) mod clock;
 pub mod counts;
 mod random;
 mod recording;
@@ -10,6 +10,7 @@ use holdfast_scenarios::Action;
 
 use super::boot::TTL_MIN_S;
 use super::event::Event;
+use super::observations::Observation;
 use super::recorded_plan::{PerformedAction, PerformedActions};
 use super::recovery::{expiry_slack_ns, progress_ns, progress_slack_ns, token_slack_ns};
 use crate::checks::Violation;
@@ -21,7 +22,6 @@ use crate::plan::{Plan, PlantedFault, Profile, RunProperties};
 use crate::record::Record;
 use crate::rng::{Rng, derive, mix};
 use crate::trace::Trace;
-use crate::workload::greedy;
 use clock::Clock;
 use counts::Counts;
 use random::Random;
@@ -43,6 +43,8 @@ pub struct Environment {
     pub has_timelines: bool,
     /// Everything that was done to the world.
     pub performed: PerformedActions,
+    /// What the script of a small world has not seen yet, with the member that it concerns. `None` in the full mix.
+    pub observations: Option<Vec<(usize, Observation)>>,
     pub marks: Marks,
     pub coverage: Coverage,
     pub excuses: Excuses,
@@ -76,6 +78,7 @@ impl Environment {
             record: None,
             has_timelines: false,
             performed: PerformedActions::default(),
+            observations: None,
             marks: Marks::default(),
             coverage: Coverage::default(),
             excuses: Excuses::default(),
@@ -122,9 +125,15 @@ impl Environment {
         }
     }
 
-    /// The id under which a node knows a request. The greedy client is one client, and all others together are another.
-    pub fn waiter_of(&self, op: u32) -> WaiterId {
-        WaiterId::of_client(greedy::is_greedy(&self.history.ops[op as usize].request).into(), op.into())
+    /// Whether a small world decides when processes start, and judges why they stop.
+    pub fn is_attended(&self) -> bool {
+        self.observations.is_some()
+    }
+
+    pub fn observe(&mut self, m: usize, observation: impl FnOnce() -> Observation) {
+        if let Some(observations) = &mut self.observations {
+            observations.push((m, observation()));
+        }
     }
 
     /// Records an action on the world during the fault phase.

@@ -1,15 +1,23 @@
 //! Events of the simulation, and the function that each one calls.
 
+use holdfast_core::Input;
+use holdfast_core::base::MemberId;
+
 use super::World;
 use super::faults::damage::on_flip_due;
 use super::faults::partitions::on_clog_due;
 use super::faults::pauses::{on_pause_due, on_suspend_due, pause_at_random};
 use super::machines::storage::DiskQueueKind;
+use super::observations::Observation;
 use crate::script::Stage;
 
 /// An event that is due at some time. It is small, as the heap moves events often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
+    Process {
+        run: u32,
+        event: ProcessEvent,
+    },
     /// A client sends its next request.
     Think {
         client: u32,
@@ -18,15 +26,6 @@ pub enum Event {
     GreedyStart,
     Greed,
     GreedyRenewals,
-    /// A process learns that this member refuses connections.
-    Evidence {
-        run: u32,
-        ended: u32,
-    },
-    /// The later time has come for which a node has asked.
-    Wake {
-        run: u32,
-    },
     /// The leaking client, or its operator, sends the next request.
     Leak,
     /// The lease that this request has granted or renewed is about to expire, or has just expired.
@@ -67,42 +66,25 @@ pub enum Event {
     Credit {
         slot: u32,
     },
-    /// The node of this process run takes a turn.
-    Turn {
-        run: u32,
+    /// A watch client with a pace of its own has read one response.
+    EventsRead {
+        slot: u32,
+        bytes: u64,
     },
-    /// A heartbeat interval of the process's clock has passed.
-    Tick {
-        run: u32,
-    },
-    /// A disk operation has finished.
-    DiskQueue {
-        run: u32,
-        kind: DiskQueueKind,
-    },
-    /// The disk has written the ledger.
-    LedgerStored {
-        run: u32,
-    },
+    Cue(Cue),
     /// The copy of an introduction arrives at last. Its sender may have ended.
     LateIntroduction {
         run: u32,
-        from_run: u32,
-    },
-    /// A completion arrives at the node.
-    Complete {
-        run: u32,
-        completion: Completion,
+        number: usize,
     },
     /// A message arrives at its receiver.
     Message {
         /// Index into `Network::sent_messages`.
         index: u32,
     },
-    /// A sender is notified that a message to a member was lost.
-    Lost {
-        run: u32,
-        to: u32,
+    /// A packet of a connection, other than a message, arrives at its receiver.
+    Handshake {
+        number: u64,
     },
     /// A process starts.
     Start {
@@ -173,6 +155,44 @@ pub enum Event {
     End,
 }
 
+/// What happens inside a process, unless that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProcessEvent {
+    Turn,
+    /// A heartbeat interval of its clock has passed.
+    Tick,
+    /// The later time has come for which its node has asked.
+    Wake,
+    /// A disk operation has finished.
+    DiskQueue(DiskQueueKind),
+    /// A completion arrives at the node.
+    Complete(Completion),
+    LedgerStored,
+    /// It opens the connections that it lacks, before its next tick.
+    Connect,
+    /// It learns that a message to this member was lost.
+    Lost(MemberId),
+    /// It learns that this member refuses connections.
+    Evidence {
+        ended: u32,
+    },
+}
+
+impl ProcessEvent {
+    pub fn of(self, run: usize) -> Event {
+        Event::Process { run: run as u32, event: self }
+    }
+}
+
+/// What a small world does at a time that it has chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cue {
+    /// The load sends its next request.
+    Load,
+    /// The pause of a member ends.
+    Resumption(usize),
+}
+
 impl Event {
     /// Whether the event only chooses or performs actions on the cluster. A recorded plan has steps instead of such
     /// events. All others are events of the cluster, and happen again when the plan runs.
@@ -221,6 +241,9 @@ impl World {
     pub(super) fn on_event(&mut self, event: Event) {
         let World { env, machines, .. } = self;
         match event {
+            Event::Process { run, event } => {
+                self.if_running(run, |world, m| world.on_process_event(m, event))
+            }
             Event::Think { client } => self.on_think(client),
             Event::GreedyStart => self.clients.start_greed(env, machines),
             Event::Greed => self.clients.on_greed(env, machines, &self.checks),
@@ -237,24 +260,11 @@ impl World {
             Event::ResumeStream { slot } => self.clients.resume_stream(env, machines, &self.checks, slot),
             Event::Progress => self.clients.request_progress(env, machines),
             Event::Credit { slot } => self.clients.on_credit(env, machines, slot),
-            Event::Turn { run } => self.if_running(run, |world, m| world.on_turn(m)),
-            Event::Tick { run } => self.if_running(run, |world, m| world.on_tick(m)),
-            Event::DiskQueue { run, kind } => self.if_running(run, |world, m| world.run_queue(m, kind)),
-            Event::Complete { run, completion } => {
-                self.if_running(run, |world, m| world.machines.on_complete(&mut world.env, m, completion));
-            }
-            Event::Evidence { run, ended } => {
-                self.if_running(run, |world, m| world.on_evidence(m, ended as usize))
-            }
-            Event::Wake { run } => {
-                self.if_running(run, |world, m| world.machines.schedule_turn_now(&mut world.env, m))
-            }
-            Event::LedgerStored { run } => self.if_running(run, World::on_ledger_stored),
-            Event::LateIntroduction { run, from_run } => self.on_late_introduction(run, from_run),
+            Event::EventsRead { slot, bytes } => self.clients.grant_credit(env, machines, slot, bytes),
+            Event::Cue(cue) => env.observe(0, || Observation::Cue(cue)),
+            Event::Handshake { number } => self.on_handshake(number),
+            Event::LateIntroduction { run, number } => self.on_late_introduction(run, number),
             Event::Message { index } => self.on_message(index),
-            Event::Lost { run, to } => {
-                self.if_running(run, |world, m| world.machines.on_lost(&mut world.env, m, to as usize))
-            }
             Event::Start { member } => self.start_beside_forks(member as usize),
             Event::Join { member } => machines.on_join_due(env, member as usize),
             Event::FlipBit { run } => {
@@ -288,6 +298,21 @@ impl World {
             Event::FinalPowerLoss => self.begin_final_power_loss(),
             Event::Probe => self.on_probe(),
             Event::End => self.on_end(),
+        }
+    }
+
+    fn on_process_event(&mut self, m: usize, event: ProcessEvent) {
+        let World { env, machines, .. } = self;
+        match event {
+            ProcessEvent::Turn => self.on_turn(m),
+            ProcessEvent::Tick => self.on_tick(m),
+            ProcessEvent::Wake => machines.schedule_turn_now(env, m),
+            ProcessEvent::DiskQueue(kind) => self.run_queue(m, kind),
+            ProcessEvent::Complete(completion) => machines.on_complete(env, m, completion),
+            ProcessEvent::LedgerStored => self.on_ledger_stored(m),
+            ProcessEvent::Connect => self.keep_connected(m),
+            ProcessEvent::Lost(member) => machines.add_input(env, m, Input::Unreachable { member }),
+            ProcessEvent::Evidence { ended } => self.on_evidence(m, ended as usize),
         }
     }
 

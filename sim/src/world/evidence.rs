@@ -1,9 +1,10 @@
 //! Evidence that a process has ended: true or false, prompt or late, and at all members or only at some.
 
 use holdfast_core::Input;
+use holdfast_core::base::MemberId;
 
 use super::World;
-use super::event::Event;
+use super::event::ProcessEvent;
 use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 
@@ -15,6 +16,9 @@ impl World {
         }
         for m in (0..self.machines.len()).filter(|m| self.network.reaches(ended, *m)) {
             let Some(run) = self.machines[m].run_number() else { continue };
+            if self.env.plan.network.has_connections && !self.has_address(m, ended) {
+                continue;
+            }
             let pause_ns = match self.env.draw_irregularity(
                 m,
                 b"missed evidence",
@@ -29,7 +33,7 @@ impl World {
             for pause_ns in [pause_ns, closed_ns.max(2 * pause_ns + MS)] {
                 self.env
                     .clock
-                    .schedule_after(pause_ns, Event::Evidence { run: run as u32, ended: ended as u32 });
+                    .schedule_after(pause_ns, ProcessEvent::Evidence { ended: ended as u32 }.of(run));
             }
         }
     }
@@ -44,14 +48,17 @@ impl World {
     }
 
     pub(super) fn on_evidence(&mut self, m: usize, ended: usize) {
-        self.env.marks.hit_if(Mark::FalseEvidence, self.checks.leader() == Some(ended));
+        let is_running = self.checks.leader() == Some(ended);
+        self.env.marks.hit_if(Mark::FalseEvidence, is_running);
+        self.tell_of_end(m, ended, if is_running { Input::PeerDisconnected } else { Input::PeerEnded });
+    }
+
+    pub fn tell_of_end(&mut self, m: usize, ended: usize, evidence: fn(MemberId) -> Input) {
         self.env.trace.line(self.env.clock.now_ns, || format!("m{m} has evidence that m{ended} has ended"));
         let id = self.machines[ended].id;
         self.checks.on_evidence(m, id);
 
-        let is_running = self.checks.leader() == Some(ended);
-        let evidence = if is_running { Input::PeerDisconnected(id) } else { Input::PeerEnded(id) };
-        self.machines[m].add_news(evidence);
+        self.machines[m].add_news(evidence(id));
         self.machines.on_lost(&mut self.env, m, ended);
     }
 }

@@ -22,6 +22,7 @@ use super::World;
 use super::boot::recover_disk;
 use super::disasters::with_history;
 use super::machines::machine::Directory;
+use super::machines::storage::Append;
 use super::network::MessageInFlight;
 use crate::checks::cluster::takeover::check_passed;
 use crate::disk::{DiskFaults, SimDisk};
@@ -74,7 +75,7 @@ impl World {
         }
     }
 
-    pub(super) fn set_etcd_difference(&mut self, m: usize, difference: Option<EtcdDifference>) {
+    pub(crate) fn set_etcd_difference(&mut self, m: usize, difference: Option<EtcdDifference>) {
         if let Some(process) = &mut self.machines[m].process {
             process.inbox.news.push(Input::ComparedWithEtcd(difference));
             self.checks.runs[m].etcd_difference = difference;
@@ -157,7 +158,7 @@ impl World {
         let machine = &mut self.machines[m];
         machine.disk.take_files_of(disk);
         let segment = machine.disk.list(LOG).into_iter().rfind(|name| name.ends_with(".wal"));
-        let last_append = (segment.expect("the log was just written"), 0);
+        let last_append = Append { file: segment.expect("the log was just written"), ..Append::default() };
         machine.directory = Directory { has_received: true, last_append, ..Directory::default() };
     }
 }

@@ -8,7 +8,7 @@ use holdfast_core::introduction::Introduction;
 
 use super::World;
 use super::environment::Phase;
-use super::event::Event;
+use super::event::{Event, ProcessEvent};
 use super::machines::process::Meeting;
 use super::network::MessageInFlight;
 use crate::plan::{MS, NetworkPlan};
@@ -29,7 +29,7 @@ impl World {
 
         let takes_ns =
             self.env.random.rng_for("ledger", m as u64, self.env.clock.now_ns).between(1, LEDGER_NS_MAX);
-        self.env.clock.schedule_after(takes_ns, Event::LedgerStored { run: process.run as u32 });
+        self.env.clock.schedule_after(takes_ns, ProcessEvent::LedgerStored.of(process.run));
     }
 
     pub(super) fn on_ledger_stored(&mut self, m: usize) {
@@ -76,33 +76,32 @@ impl World {
         meeting.is_accepted
     }
 
-    /// Each of two connections carries introductions, and one of them may stall.
     fn delay_copy(&mut self, [from, to]: [usize; 2], introduction: &Introduction) {
         let NetworkPlan { late, late_ns, .. } = self.network.plan;
         let link = (from * self.machines.len() + to) as u64;
         let mut rng = self.env.random.rng_for("late introduction", link, self.env.clock.now_ns);
-        let [from_run, run] =
-            [from, to].map(|m| self.machines[m].run_number().expect("it is running") as u32);
-        let is_stalled = self.network.late_introductions.contains_key(&(from_run, run));
-        if is_stalled || !rng.chance(INTRODUCTION_LATENESS * late) {
+        if !rng.chance(INTRODUCTION_LATENESS * late) {
             return;
         }
 
-        self.network.late_introductions.insert((from_run, run), introduction.clone());
+        let run = self.machines[to].run_number().expect("it is running") as u32;
+        let number = self.network.late_introductions.len();
+        self.network.late_introductions.push(introduction.clone());
+
         let delay_ns = rng.log_between(late_ns.0, late_ns.1);
-        self.env.clock.schedule_after(delay_ns, Event::LateIntroduction { run, from_run });
+        self.env.clock.schedule_after(delay_ns, Event::LateIntroduction { run, number });
     }
 
     /// Like other late copies, it is dropped when the faults end.
-    pub(super) fn on_late_introduction(&mut self, run: u32, from_run: u32) {
-        let introduction = self.network.late_introductions.remove(&(from_run, run)).expect("it was delayed");
+    pub(super) fn on_late_introduction(&mut self, run: u32, number: usize) {
+        let introduction = self.network.late_introductions[number].clone();
         if self.env.phase == Phase::Faults {
             self.if_running(run, |world, m| world.pass_news(m, Input::Introduced(Box::new(introduction))));
         }
     }
 
     /// Only a member in doubt has to act before its next tick.
-    fn pass_news(&mut self, m: usize, input: Input) {
+    pub(super) fn pass_news(&mut self, m: usize, input: Input) {
         let machine = &mut self.machines[m];
         machine.add_news(input);
 

@@ -25,7 +25,7 @@ use super::environment::{Environment, Phase};
 use super::event::Event;
 use crate::plan::Plan;
 use crate::rng::derive;
-use machine::{Directory, Machine};
+use machine::{Directory, Flags, Machine};
 
 /// The machines of all members, by number. Members that are added during the run follow the initial ones.
 pub struct Machines {
@@ -55,7 +55,7 @@ impl Machines {
         let machines = (0..).zip(&plan.members).zip(ids(size)).map(|((m, member), id)| {
             // The disk of the first member uses the seed of the run itself.
             let seed = if m == 0 { plan.seed } else { derive(plan.seed, m) };
-            Machine::new(id, seed, member.disk.clone())
+            Machine::new(id, Flags::new(m as usize, size), seed, member.disk.clone())
         });
         Machines { list: machines.collect(), announced_count: size }
     }
@@ -98,7 +98,9 @@ impl Machines {
         if m >= env.plan.members_max() {
             return None;
         }
-        let machine = Machine::new(id, derive(env.plan.seed, m as u64), env.plan.member(m).disk.clone());
+        let flags = Flags::new(m, env.plan.members.len());
+        let machine =
+            Machine::new(id, flags, derive(env.plan.seed, m as u64), env.plan.member(m).disk.clone());
         self.list.push(Machine { joins: true, has_started: false, is_known: false, ..machine });
         Some(m)
     }
@@ -158,8 +160,9 @@ impl Machines {
     }
 
     /// The initial state of the member's first run.
-    pub fn start_config(&self, env: &Environment, m: usize) -> Start {
-        if self[m].joins { Start::Join } else { Start::New(bootstrap(m, env.plan.members.len())) }
+    pub fn start_config(&self, m: usize) -> Start {
+        let Flags { name_of, founder_count, .. } = self[m].flags;
+        if self[m].joins { Start::Join } else { Start::New(bootstrap(name_of, founder_count)) }
     }
 
     /// Counts one more point at which the member can crash. Returns whether the plan names this one.

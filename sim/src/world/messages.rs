@@ -12,24 +12,35 @@ use super::network::MessageInFlight;
 use crate::describe;
 use crate::marks::Mark;
 use crate::plan::PlantedFault;
-use crate::record::DeliveryResult;
+use crate::record::{Class, DeliveryResult};
 
 impl World {
     pub fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
-        let Some(number) = self.machines.number_of(to).filter(|number| *number != m) else {
+        let machine = self.machines.number_of(to).filter(|number| *number != m);
+        if machine.is_none() && !self.checks.have_ended {
             let what = format!(
                 "{m} sends to {to:x}: {}",
                 describe::peer_message(&message),
                 m = self.env.plan.names.of(m)
             );
             return self.env.fail("send", "receiver-is-member", what);
-        };
-        self.checks.observe_send(&mut self.env, &self.machines, m, &message);
-        self.checks.count_send(&mut self.env, &self.machines, m, &message);
-        self.checks.check_chunk(&mut self.env, m, &message);
+        }
+        self.check(|checks, env, machines| {
+            checks.observe_send(env, machines, m, &message);
+            checks.count_send(env, machines, m, &message);
+            checks.check_chunk(env, m, &message);
+        });
         let grants_vote = matches!(&message, PeerMessage::Raft(message)
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject);
-        self.network.send(&mut self.env, &self.machines, m, number, message);
+
+        self.network.sent.count(&message);
+        let receiver = if self.env.plan.network.has_connections { self.route(m, to) } else { machine };
+        if self.network.lost.take_if(|is_lost| is_lost(&message)).is_some() {
+            self.env.log(None, Class::Script, |names| format!("a message of {} is lost", names.of(m)));
+        } else if let Some(receiver) = receiver {
+            self.network.send(&mut self.env, &self.machines, m, receiver, message);
+        }
+
         let probability = self.env.plan.crashes.after_vote;
         if grants_vote && self.crash_after(m, CrashTrigger::Vote, probability, "after a granted vote") {
             self.env.marks.hit(Mark::CrashAfterVote);
@@ -65,12 +76,13 @@ impl World {
             .marks
             .hit_if(Mark::MessageOfRemovedMember, self.checks.configs.is_removed(self.machines[from].id));
         let run = process.run;
-        if !self.is_carried(&sent)
-            || (self.machines[to].directory.is_wiped && !self.may_reach_wiped(to, &sent.message))
-        {
+        let is_wiped = self.machines[to].directory.is_wiped;
+        let sender =
+            self.accepted_sender(&sent).filter(|_| !is_wiped || self.may_reach_wiped(to, &sent.message));
+        let Some(sender) = sender else {
             self.env.record_end(sent.recorded, DeliveryResult::NotRunning);
             return self.network.lose(&mut self.env, &self.machines, from, to, &sent.message);
-        }
+        };
         self.network.mark_arrival(&mut self.env, &self.machines, &sent, run);
         self.env.record_end(sent.recorded, DeliveryResult::Arrived);
         let MessageInFlight { message, sent_ns, .. } = sent;
@@ -80,7 +92,18 @@ impl World {
             .line(self.env.clock.now_ns, || format!("m{from} => m{to} {}", describe::peer_message(&message)));
         let Some(message) = self.transport(message) else { return };
         forge(&mut self.env, &mut self.machines, from, to, &message);
-        self.machines.add_input(&mut self.env, to, Input::Peer { from: self.machines[from].id, message });
+        if self.network.tapped == Some(to) {
+            self.network.copies.push((sender, message.clone()));
+        }
+        self.machines.add_input(&mut self.env, to, Input::Peer { from: sender, message });
+    }
+
+    /// The id of the sender, if a connection carries the message to its receiver, which is running.
+    fn accepted_sender(&mut self, sent: &MessageInFlight) -> Option<MemberId> {
+        if self.env.plan.network.has_connections {
+            return self.read_from(sent.to, (sent.from, sent.from_run));
+        }
+        self.is_carried(sent).then_some(self.machines[sent.from].id)
     }
 
     /// Delivers a message for a removed member to the one that took over its address. Connections authenticate the

@@ -5,19 +5,21 @@
 
 mod filter;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::base::MemberId;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::PeerMessage;
 use holdfast_scenarios::{FilterAction, LinkFault};
 
+use super::connections::HandshakeInFlight;
 use super::environment::Environment;
-use super::event::Event;
+use super::event::{Event, ProcessEvent};
 use super::machines::Machines;
 use crate::describe;
 use crate::marks::Mark;
 use crate::plan::NetworkPlan;
-use crate::record::DeliveryResult;
+use crate::record::{DeliveryResult, MessageKind};
 use crate::rng::{Rng, derive};
 use filter::{ActiveFilter, FilteredMessage};
 
@@ -34,10 +36,51 @@ pub struct Network {
     arrived_sent_ns: Vec<u64>,
     /// The last snapshot transfer on each link.
     transfers: BTreeMap<(usize, usize), u64>,
-    /// The copies of introductions that are late, by the runs of sender and receiver.
-    pub late_introductions: BTreeMap<(u32, u32), Introduction>,
+    /// The copies of introductions that were delayed.
+    pub late_introductions: Vec<Introduction>,
     /// The message filters of a script.
     pub filters: Vec<ActiveFilter>,
+    /// The handshakes in flight, by their numbers.
+    pub handshakes: BTreeMap<u64, HandshakeInFlight>,
+    handshake_count: u64,
+    /// The members whose connections are broken. Senders learn that their messages are lost.
+    pub broken: BTreeSet<usize>,
+    /// The next message of this kind vanishes.
+    pub lost: Option<fn(&PeerMessage) -> bool>,
+    /// The messages that this member receives are also kept in `copies`, each with its sender.
+    pub tapped: Option<usize>,
+    pub copies: Vec<(MemberId, PeerMessage)>,
+    pub sent: Sent,
+    /// When the last packet that has been sent arrives.
+    pub busy_until_ns: u64,
+}
+
+/// What all members have sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sent {
+    pub forwarded_count: u64,
+    /// In appends, and in snapshots.
+    pub entry_count: u64,
+    pub chunk_bytes: u64,
+}
+
+impl Sent {
+    pub fn count(&mut self, message: &PeerMessage) {
+        match message {
+            PeerMessage::Forward { commands } => self.forwarded_count += commands.len() as u64,
+            PeerMessage::Raft(message) => self.entry_count += message.get_entries().len() as u64,
+            PeerMessage::SnapshotChunk(chunk) => self.chunk_bytes += chunk.bytes.len() as u64,
+            _ => {}
+        }
+    }
+}
+
+/// How a packet that is not lost arrives. A delay of 0 means the usual time of its link.
+struct Fate {
+    delay_ns: u64,
+    repeats: bool,
+    /// The delay of a late copy.
+    copy_ns: Option<u64>,
 }
 
 /// One direction between two members.
@@ -99,8 +142,16 @@ impl Network {
             free: Vec::new(),
             arrived_sent_ns: vec![0; size * size],
             transfers: BTreeMap::new(),
-            late_introductions: BTreeMap::new(),
+            late_introductions: Vec::new(),
             filters: Vec::new(),
+            handshakes: BTreeMap::new(),
+            handshake_count: 0,
+            broken: BTreeSet::new(),
+            lost: None,
+            tapped: None,
+            copies: Vec::new(),
+            sent: Sent::default(),
+            busy_until_ns: 0,
         }
     }
 
@@ -117,6 +168,15 @@ impl Network {
 
     pub fn reaches(&self, from: usize, to: usize) -> bool {
         self.links[from * self.size + to].cuts == 0
+    }
+
+    /// Whether a partition keeps two members from connecting.
+    pub fn is_silent(&self, one: usize, other: usize) -> bool {
+        !self.reaches(one, other) || !self.reaches(other, one)
+    }
+
+    pub fn is_broken(&self, one: usize, other: usize) -> bool {
+        self.broken.contains(&one) || self.broken.contains(&other)
     }
 
     /// Delays everything that is sent on a link until a certain time.
@@ -149,8 +209,24 @@ impl Network {
         self.links[from * self.size + to].last_ns
     }
 
-    /// When a message that is sent now arrives.
-    fn arrival(&mut self, env: &Environment, from: usize, to: usize, is_bulk: bool) -> u64 {
+    /// When a packet that is sent now arrives.
+    fn arrival(
+        &mut self,
+        env: &Environment,
+        (from, to): (usize, usize),
+        is_bulk: bool,
+        delay_ns: u64,
+    ) -> u64 {
+        let at_ns = if delay_ns > 0 {
+            env.clock.now_ns + delay_ns
+        } else {
+            self.usual_arrival(env, from, to, is_bulk)
+        };
+        self.busy_until_ns = self.busy_until_ns.max(at_ns);
+        at_ns
+    }
+
+    fn usual_arrival(&mut self, env: &Environment, from: usize, to: usize, is_bulk: bool) -> u64 {
         let now_ns = env.clock.now_ns;
         let link = &mut self.links[from * self.size + to];
         let tail_ns = -(1.0 - link.delay_rng.unit()).ln() * self.plan.tail * link.base_ns as f64;
@@ -203,23 +279,13 @@ impl Network {
             env.record_unsent((from, to), &message, DeliveryResult::Disconnected);
             return self.lose(env, machines, from, to, &message);
         }
-        let Network { plan, links, size, .. } = self;
-        let late = if message.is_bulk() { plan.late.max(plan.late_chunks) } else { plan.late };
-        let link = &mut links[from * *size + to];
-        let is_cut = link.cuts > 0;
-        let loses = |fault| matches!(fault, LinkFault::Loss(share) if link.fault_rng.chance(share));
-        let is_impaired = env.plan.network.faults_of(from, to).any(loses);
-        if is_cut || is_impaired || link.fault_rng.chance(plan.loss) {
-            env.record_unsent(
-                (from, to),
-                &message,
-                if is_cut { DeliveryResult::Cut } else { DeliveryResult::Lost },
-            );
-            return self.lose(env, machines, from, to, &message);
-        }
-        let repeats = link.fault_rng.chance(plan.duplicate);
-        let is_late = link.fault_rng.chance(late);
-        let late_ns = if is_late { link.fault_rng.log_between(plan.late_ns.0, plan.late_ns.1) } else { 0 };
+        let fate = match self.draw_fate(env, from, to, message.is_bulk()) {
+            Ok(fate) => fate,
+            Err(result) => {
+                env.record_unsent((from, to), &message, result);
+                return self.lose(env, machines, from, to, &message);
+            }
+        };
         let from_run = machines[from].run_number().expect("it sends");
         let sent = FilteredMessage { from, to, from_run, message };
         if self.has_filters() {
@@ -234,26 +300,74 @@ impl Network {
                 Some(FilterAction::Copy) | None => {}
             }
         }
-        if repeats {
+        if fate.repeats {
             env.counts.messages_repeated += 1;
             self.dispatch(env, machines, sent.clone(), 0);
             env.record_copy();
         }
-        if is_late {
+        if let Some(copy_ns) = fate.copy_ns {
             env.counts.messages_repeated += 1;
-            self.dispatch(env, machines, sent.clone(), late_ns);
+            self.dispatch(env, machines, sent.clone(), copy_ns);
         }
-        self.dispatch(env, machines, sent, 0);
+        self.dispatch(env, machines, sent, fate.delay_ns);
+    }
+
+    /// Handshakes share the links with messages, and meet the same faults.
+    pub fn send_handshake(&mut self, env: &mut Environment, sent: HandshakeInFlight) {
+        let link = (sent.from.m, sent.to);
+        let describe = || (MessageKind::Other, sent.handshake.name().to_owned());
+        let Fate { delay_ns, repeats, copy_ns } = match self.draw_fate(env, link.0, link.1, false) {
+            Ok(fate) => fate,
+            Err(result) => {
+                let recorded = env.record_packet(link, false, describe);
+                return env.record_end(recorded, result);
+            }
+        };
+
+        for delay_ns in [Some(delay_ns), repeats.then_some(0), copy_ns].into_iter().flatten() {
+            let recorded = env.record_packet(link, delay_ns > 0, describe);
+            self.handshake_count += 1;
+            self.handshakes.insert(self.handshake_count, HandshakeInFlight { recorded, ..sent.clone() });
+
+            let at_ns = self.arrival(env, link, false, delay_ns);
+            env.clock.schedule_at(at_ns, Event::Handshake { number: self.handshake_count });
+        }
+    }
+
+    /// Errors: why the packet is lost.
+    fn draw_fate(
+        &mut self,
+        env: &Environment,
+        from: usize,
+        to: usize,
+        is_bulk: bool,
+    ) -> Result<Fate, DeliveryResult> {
+        let Network { plan, links, size, .. } = self;
+        let Link { cuts, fault_rng: rng, .. } = &mut links[from * *size + to];
+
+        let loses = |fault| matches!(fault, LinkFault::Loss(share) if rng.chance(share));
+        let is_impaired = env.plan.network.faults_of(from, to).any(loses);
+        if *cuts > 0 {
+            return Err(DeliveryResult::Cut);
+        }
+        if is_impaired || rng.chance(plan.loss) {
+            return Err(DeliveryResult::Lost);
+        }
+
+        let repeats = rng.chance(plan.duplicate);
+        let late = if is_bulk { plan.late.max(plan.late_chunks) } else { plan.late };
+        let mut draw_delay =
+            |chance| rng.chance(chance).then(|| rng.log_between(plan.late_ns.0, plan.late_ns.1));
+        let copy_ns = draw_delay(late);
+        let delay_ns = draw_delay(plan.overtaken).unwrap_or(0);
+        Ok(Fate { delay_ns, repeats, copy_ns })
     }
 
     fn dispatch(&mut self, env: &mut Environment, machines: &Machines, sent: FilteredMessage, late_ns: u64) {
         let now_ns = env.clock.now_ns;
         let FilteredMessage { from, to, from_run, message } = sent;
         let to_run = machines[to].run_number();
-        let at_ns = match late_ns {
-            0 => self.arrival(env, from, to, message.is_bulk()),
-            late_ns => now_ns + late_ns,
-        };
+        let at_ns = self.arrival(env, (from, to), message.is_bulk(), late_ns);
         let recorded = env.record_sent((from, to), &message, late_ns > 0);
         let index = self.put(MessageInFlight {
             from,
@@ -291,7 +405,7 @@ impl Network {
             && link.fault_rng.chance(reports)
         {
             let pause_ns = link.fault_rng.between(100_000, 10_000_000);
-            env.clock.schedule_after(pause_ns, Event::Lost { run: run as u32, to: to as u32 });
+            env.clock.schedule_after(pause_ns, ProcessEvent::Lost(machines[to].id).of(run));
         }
     }
 

@@ -210,12 +210,7 @@ impl World {
         if self.env.expects_divergence() {
             return self.end_without_report();
         }
-        self.checks.check_leader(&mut self.env);
-        self.checks.check_alarms(&mut self.env, &self.machines);
-        self.checks.check_repaired(&mut self.env, &self.machines);
-        self.checks.check_at_rest(&mut self.env, &self.machines);
-        self.checks.check_cluster_version(&mut self.env, &self.machines);
-        self.checks.check_converged(&mut self.env, &self.machines);
+        self.checks.check_members_at_rest(&mut self.env, &self.machines);
         self.env.phase = Phase::FinalRestart;
         self.black_out("before the final reads");
         self.clients.final_requests_left = self.clients.final_requests(&self.machines, &self.checks).into();

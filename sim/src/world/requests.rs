@@ -12,6 +12,7 @@ use super::clients::deadlines::schedule_deadline;
 use super::clients::{Client, think};
 use super::environment::{Phase, op_of};
 use super::event::Event;
+use super::observations::Observation;
 use crate::checks::cluster::mark_auth_result;
 use crate::checks::history::auth;
 use crate::checks::history::matching::goes_through_log;
@@ -32,11 +33,11 @@ impl World {
         self.clients.send_random_request(&mut self.env, &mut self.machines, &self.checks, client);
     }
 
-    pub(super) fn on_arrive(&mut self, op: u32) {
+    pub(crate) fn on_arrive(&mut self, op: u32) {
         let Op { member: m, run, .. } = self.env.history.ops[op as usize];
         if self.machines[m].run_number() == Some(run) && !self.machines.waits_in_stream(&self.env, op) {
             let sent = &self.env.history.ops[op as usize];
-            let waiter = self.env.waiter_of(op);
+            let waiter = sent.waiter;
             let request = sent.request.clone();
             let credentials = sent.credentials.clone();
             if self.checks.is_deposed(m) {
@@ -102,9 +103,11 @@ impl World {
             return self.env.fail("reply", "one-response", what);
         }
         let client = op.client;
-        self.checks.check_reply(&mut self.env, &self.machines, m, waiter, &result);
+        self.env.observe(m, || Observation::Reply(op_of(waiter)));
+        self.check(|checks, env, machines| checks.check_reply(env, machines, m, waiter, &result));
         if result.is_ok() {
-            self.machines.begin_sending(&mut self.env, m, waiter);
+            let reading_ns = self.clients.list[client as usize].reading_ns;
+            self.machines.begin_sending(&mut self.env, m, waiter, reading_ns);
         }
         self.clients.on_admin_response(&mut self.env, &self.machines, &result);
         self.clients.on_maintenance_response(&mut self.env, m, &result);

@@ -1,14 +1,17 @@
 //! The turn of a node, and how its effects are performed.
 
+use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::{CheckpointStep, Effect, Eviction, Input, Note};
 use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::disk::round_up;
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
 use super::clients::Client;
-use super::environment::Phase;
+use super::environment::{Phase, op_of};
 use super::faults::planted::complete_too_early;
 use super::machines::storage::{DiskQueueKind, LogWork};
+use super::observations::Observation;
 use crate::checks::cluster::damage::check_scrub;
 use crate::checks::cluster::past::check_past;
 use crate::checks::history::matching::goes_through_log;
@@ -18,7 +21,7 @@ use crate::history::Op;
 use crate::marks::Mark;
 use crate::oracle::members::Change;
 use crate::plan::PlantedFault;
-use crate::record::Class;
+use crate::record::{Class, append_frames};
 
 /// After this many turns, the run is considered to be in an endless loop.
 const TURNS_MAX: u64 = 3_000_000;
@@ -29,12 +32,16 @@ impl World {
             self.env.excuses.count(Exception::VoterGone);
             return self.switch_off(m, "because it is damaged, and waits for a voter that is gone");
         }
-        self.machines.scrub_log(&mut self.env, m);
+        // A small world scrubs in chunks, and decides when.
+        let scrubs = !self.env.is_attended();
+        if scrubs {
+            self.machines.scrub_log(&mut self.env, m);
+        }
         self.machines.schedule_tick(&mut self.env, m);
         self.report_false_version(m);
         self.invent_evidence(m);
         self.machines[m].record_size();
-        if let Some(found) = self.machines.scrub(&mut self.env, m) {
+        if scrubs && let Some(found) = self.machines.scrub(&mut self.env, m) {
             check_scrub(&mut self.env, &self.machines, m, &found);
         }
         let others = self.machines.announced_count as u64 - 1;
@@ -50,17 +57,22 @@ impl World {
         if process.inbox.turn_at_ns.is_none() {
             self.machines.schedule_turn_soon(&mut self.env, m);
         }
+        if self.env.plan.network.has_connections {
+            self.keep_connected(m);
+        }
     }
 
     pub(super) fn on_turn(&mut self, m: usize) {
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
-        if process.inbox.turn_at_ns != Some(self.env.clock.now_ns) {
+        if process.inbox.turn_at_ns.take_if(|at_ns| *at_ns <= self.env.clock.now_ns).is_none() {
             return;
         }
-        process.inbox.turn_at_ns = None;
         if self.env.clock.now_ns < machine.paused_until_ns {
             return self.machines.schedule_turn_now(&mut self.env, m);
+        }
+        if process.is_suspended {
+            return;
         }
         self.env.counts.turns += 1;
         if self.env.counts.turns > TURNS_MAX {
@@ -73,7 +85,7 @@ impl World {
     /// One turn of a member's node, and everything that follows from it.
     fn take_turn(&mut self, m: usize) {
         // 1. The node takes its inputs.
-        if !self.checks.runs[m].has_taken_turn {
+        if !self.checks.runs[m].has_taken_turn && !self.checks.have_ended {
             self.machines[m].begin_sampled_timeline(&self.env, m);
         }
         if let (Some(process), Some(quota_bytes)) =
@@ -83,7 +95,8 @@ impl World {
             self.checks.runs[m].is_idle = false;
         }
         let inputs = self.machines.take_inputs(&self.env, m);
-        self.checks.observe_inputs(&mut self.env, &self.machines, m, &inputs);
+        let has_tick = matches!(inputs.last(), Some(Input::Tick));
+        self.check(|checks, env, machines| checks.observe_inputs(env, machines, m, &inputs));
         let memory_before = self.machines[m].process.as_ref().map(|process| process.node.event_memory());
         let has_met =
             self.machines[m].process.as_ref().is_some_and(|process| process.inbox.has_introduction());
@@ -93,11 +106,14 @@ impl World {
         }
         // 2. The checks see its new state, before any effect depends on it.
         if self.machines.record_revision(&self.env, m) {
-            check_past(&mut self.env, &self.machines, m);
+            self.check(|_, env, machines| check_past(env, machines, m));
         }
         self.record_appends(m, &effects.list);
-        self.checks.observe_turn(&mut self.env, &self.machines, m, &effects.list);
-        self.checks.observe_results(&mut self.env, &self.machines, m, &effects);
+        self.check(|checks, env, machines| {
+            checks.observe_turn(env, machines, m, &effects.list);
+            checks.observe_results(env, machines, m, &effects);
+        });
+        self.checks.check_vain_turns(&mut self.env, &self.machines, m, &effects);
         self.follow_member_changes();
         let is_idle = self.checks.runs[m].is_idle;
         let has_delivered = effects.list.iter().any(|effect| matches!(effect, Effect::Deliver { .. }));
@@ -110,19 +126,20 @@ impl World {
         let Some(process) = &mut self.machines[m].process else { return };
         process.effects = effects;
         let has_same_memory = memory_before == Some(process.node.event_memory());
-        self.checks.check_forged(&mut self.env, m);
-        if self.checks.runs[m].has_tick {
+        self.env.observe(m, || Observation::Turn { has_tick });
+        self.check(|checks, env, _| checks.check_forged(env, m));
+        if has_tick {
             self.clients.count_frozen_ticks(m);
         }
         if is_idle {
-            let has_ticked_in_vain = self.checks.runs[m].has_tick && !has_delivered && has_same_memory;
+            let has_ticked_in_vain = has_tick && !has_delivered && has_same_memory;
             self.clients.note_lulls(&mut self.env, &self.machines, m, has_ticked_in_vain);
         }
         // 4. The next turn is scheduled, unless the process crashes first.
         self.consider_strike(m);
         self.machines.schedule_next_turn(&mut self.env, m);
         if self.env.counts.turns.is_multiple_of(self.env.plan.digest_turns) {
-            self.checks.take_digest(&mut self.env, &self.machines, m);
+            self.check(|checks, env, machines| checks.take_digest(env, machines, m));
         }
         let probability = self.env.plan.crashes.while_dirty;
         if self.machines[m].disk.is_dirty() {
@@ -135,7 +152,12 @@ impl World {
         for effect in effects {
             if let Effect::Append { frames, through } = effect {
                 let frames = self.faults.garbled(&self.env, PlantedFault::GarbledAppend, frames.clone());
-                self.checks.record_append(&mut self.env, &self.machines, m, &frames, through.0);
+                self.check(|checks, env, machines| {
+                    checks.record_append(env, machines, m, &frames, through.0)
+                });
+                if let Some(log) = self.env.record.as_mut().and_then(|record| record.logs.get_mut(&m)) {
+                    append_frames(log, frames);
+                }
             }
         }
     }
@@ -179,6 +201,9 @@ impl World {
             if self.env.failed.is_some() {
                 return;
             }
+            if self.machines[m].fatal_effect.take_if(|is_fatal| is_fatal(&effect)).is_some() {
+                return self.end_run(m, true, "before an effect");
+            }
             let is_crash_point = is_crash_point(&effect);
             self.env.trace.effect(&effect);
             self.env.trace.line(self.env.clock.now_ns, || format!("  -> {}", describe::effect(&effect)));
@@ -217,7 +242,8 @@ impl World {
             Effect::Append { frames, through } => {
                 self.env.counts.appends += 1;
                 self.checks.runs[m].append_ticks = Some(0);
-                self.checks.count_append(&mut self.env, m, frames.len());
+                self.machines[m].appended_bytes += round_up(frames.len() as u64);
+                self.check(|checks, env, _| checks.count_append(env, m, frames.len()));
                 complete_too_early(&mut self.env, &mut self.machines, m, &frames, through);
                 if let Some(process) = &mut self.machines[m].process {
                     process.storage.log_work.push_back(LogWork::Append { frames, through });
@@ -235,12 +261,15 @@ impl World {
                     _ => None,
                 };
                 process.storage.checkpoint_waiting = Some(step);
-                if begun.is_some() {
-                    self.checks.take_digest(&mut self.env, &self.machines, m);
+                if let Some(index) = begun {
+                    self.env.observe(m, || Observation::CheckpointBegun(LogIndex(index)));
+                    self.check(|checks, env, machines| checks.take_digest(env, machines, m));
                 }
                 // Otherwise it is a state that a leader sends.
                 if begun == Some(applied) {
-                    self.checks.check_durable(&mut self.env, m, applied, "writes a checkpoint of");
+                    self.check(|checks, env, _| {
+                        checks.check_durable(env, m, applied, "writes a checkpoint of")
+                    });
                 }
                 self.wake_queue(m, DiskQueueKind::Checkpoint);
             }
@@ -249,15 +278,16 @@ impl World {
                     self.clients.on_full_prefix(&mut self.env);
                 }
                 if result.is_ok() {
-                    self.checks.check_durable(&mut self.env, m, applied, "responds with");
+                    self.check(|checks, env, _| checks.check_durable(env, m, applied, "responds with"));
                 }
                 self.on_reply(m, waiter, result, applied);
             }
             Effect::Deliver { stream, response } => {
-                self.checks.check_durable(&mut self.env, m, applied, "responds with");
+                self.check(|checks, env, _| checks.check_durable(env, m, applied, "responds with"));
+                self.env.observe(m, || Observation::Delivery(stream, response.clone()));
                 self.clients.on_deliver(&mut self.env, &self.machines, m, stream, response, applied);
             }
-            Effect::Evict(eviction) => self.evict(eviction),
+            Effect::Evict(eviction) => self.evict(m, eviction),
             Effect::ReadCheckpoint { index, offset, len } => {
                 self.env.marks.hit(Mark::SnapshotReadFromFile);
                 let bytes = self.machines[m].disk.read_at(&checkpoint_file(index), offset, len);
@@ -271,15 +301,18 @@ impl World {
             Effect::CheckPassword { job, password, hash } => {
                 self.machines.check_password(&mut self.env, m, job, &password, &hash)
             }
-            Effect::Connect { member, peer_urls } => process.connect(member, peer_urls),
+            Effect::Connect { member, peer_urls } => self.on_connect(m, member, peer_urls),
             Effect::Disconnect { member } => process.disconnect(member, self.env.clock.now_ns),
             Effect::Note(note) => self.on_note(m, &note),
             Effect::Halt(why) => self.on_halt(m, &why),
         }
     }
 
-    fn evict(&mut self, eviction: Eviction) {
+    fn evict(&mut self, m: usize, eviction: Eviction) {
+        self.env.observe(m, || Observation::Eviction(eviction));
         match eviction {
+            // The server keeps a client that is still receiving.
+            Eviction::UnreadResponse(waiter) if self.clients.is_reading(&self.env, op_of(waiter)) => {}
             Eviction::UnreadStream(stream) => {
                 self.clients.end_unread_stream(&mut self.env, &mut self.machines, stream)
             }
@@ -292,11 +325,17 @@ impl World {
 
     /// Handles an event that a node reports.
     fn on_note(&mut self, m: usize, note: &Note) {
-        self.checks.observe_note(&mut self.env, &self.machines, m, note);
+        self.env.record_note(&self.machines, m, note);
+        if !matches!(note, Note::EntryApplied(_)) {
+            self.env.observe(m, || Observation::Note(note.clone()));
+        }
+        self.check(|checks, env, machines| checks.observe_note(env, machines, m, note));
+
         let machine = &mut self.machines[m];
         match note {
             Note::Published { .. } => {
                 machine.is_known = !machine.directory.is_wiped;
+                machine.process.as_mut().expect("it has reported that").is_serving = true;
                 machine.journal.begin(self.env.clock.now_ns);
             }
             Note::BecameLeader { .. } => {
@@ -331,7 +370,7 @@ impl World {
             }
             Note::SlowDisk { .. } => self.env.marks.hit(Mark::SlowDiskHandedOver),
             Note::LeaderEnded(_) | Note::LeaderDisconnected(_) => self.env.marks.hit(Mark::LeaderEnded),
-            Note::Doubting(why) => {
+            Note::Doubting(why) if !self.env.is_attended() => {
                 self.env.log(Some(m), Class::Node, |names| format!("{m}: {why}", m = names.of(m)))
             }
             Note::DoubtEnded { is_proved: true } => self.env.marks.hit(Mark::DoubtResolved),

@@ -3,8 +3,10 @@
 use holdfast_core::{Instant, Node};
 
 use super::World;
-use super::event::Event;
+use super::event::{Event, ProcessEvent};
+use super::machines::process::Process;
 use crate::record::views::{EntryView, MemberViews, Role, StatusView};
+use crate::record::{MemberState, Record};
 
 impl World {
     pub(super) fn record_views(&mut self, event: Event) {
@@ -14,7 +16,9 @@ impl World {
 
         for (m, views) in record.views.iter_mut().enumerate() {
             let has_changed = match event {
-                Event::Turn { run } => self.env.history.runs[run as usize].member == m,
+                Event::Process { run, event: ProcessEvent::Turn } => {
+                    self.env.history.runs[run as usize].member == m
+                }
                 Event::ForkTurn => self.is_forked(m),
                 Event::Start { .. } | Event::Step { .. } => true,
                 _ => self.node(m).is_none(),
@@ -24,7 +28,10 @@ impl World {
             }
 
             views.status.set(now_ns, (), self.status_view(m, views));
-            self.record_log(m, views);
+            match record.logs.get(&m) {
+                Some(log) => views.observe_log(now_ns, log),
+                None => self.record_log(m, views),
+            }
             views.observe_verdict(now_ns, self.node(m));
             if let Some(node) = self.node(m) {
                 let plan = self.env.plan.member(m);
@@ -35,7 +42,19 @@ impl World {
                 self.record_leases(m, node, views);
             }
         }
+
+        // Until they end, the checks record these states.
+        if let (Event::Process { run, event: ProcessEvent::Turn }, true) = (event, self.checks.have_ended) {
+            self.record_member_state(&mut record, self.env.history.runs[run as usize].member);
+        }
         self.env.record = Some(record);
+    }
+
+    fn record_member_state(&self, record: &mut Record, m: usize) {
+        let Some(Process { node, clock, .. }) = &self.machines[m].process else { return };
+        let durable = node.log_progress().persisted.0;
+        let state = MemberState::of(m, node, durable, |id| self.machines.number_of(id), |at| clock.when(at));
+        record.add_member_state(self.env.current_moment(), state);
     }
 
     fn status_view(&self, m: usize, views: &MemberViews) -> StatusView {

@@ -68,7 +68,7 @@ impl World {
         let machine = &mut self.machines[m];
         let lost_disk = std::mem::replace(&mut machine.disk, SimDisk::new(seed, faults));
         machine.disk.flush_faults = lost_disk.flush_faults;
-        machine.directory.last_append = (String::new(), 0);
+        machine.directory.last_append = Default::default();
         machine.directory.watermark = None;
         machine.directory.ledger = None;
         machine.directory.runs_before_wipe = self.env.history.runs.len();

@@ -11,7 +11,6 @@ use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::record::{Class, DeliveryResult, MemberState, MessageRecord, Note, Record, SpanKind, What};
-use holdfast_sim::small::SCRIPT_CLIENT;
 use holdfast_sim::world::RunOutput;
 use holdfast_sim::world::recorded_plan::PerformedAction;
 use raft::StateRole;
@@ -68,7 +67,7 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         has_full_disk: false,
         link_faults: Vec::new(),
         of_steps: match output.small_world {
-            Some(_) => BTreeSet::from([SCRIPT_CLIENT]),
+            Some(_) => output.script_clients.clone(),
             None => output.performed.steps.iter().filter_map(|step| step.op).map(client_of).collect(),
         },
         of_holders: output

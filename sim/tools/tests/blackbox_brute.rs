@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::Status;
-use holdfast_core::base::{LeaseId, MemberId, WatchId};
+use holdfast_core::base::{LeaseId, MemberId, WaiterId, WatchId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use holdfast_core::internal::command::RequestId;
 use holdfast_core::internal::raft::Payload;
@@ -110,6 +110,7 @@ impl TinyDatabase {
         let call = self.moment();
         self.in_flight.push((self.history.ops.len(), None));
         self.history.ops.push(Op {
+            waiter: WaiterId(self.history.ops.len() as u64),
             client: 0,
             member: 0,
             run: 0,

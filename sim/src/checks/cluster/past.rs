@@ -12,12 +12,19 @@ use crate::world::machines::journal::{Journal, true_ms};
 /// Queries about earlier times in each run of a member's process.
 const QUERIES: u64 = 4;
 
+/// A member cannot notice that its clock is wrong by so little, and its answers are then wrong by as much.
+const UNNOTICED_MS_MAX: i64 = 60_000;
+
 /// Checks that a query for the revision at an earlier time has a correct result, or a reason for none. Clients whose
 /// clock differs from the member's get no result.
 pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
     let mut rng = env.random.rng_for("question", m as u64, env.clock.now_ns);
     let journal = &machines[m].journal;
     let Some(past) = journal.past.as_ref().filter(|_| journal.ahead_ms == 0) else { return };
+    if journal.errors_ms.iter().any(|error_ms| error_ms.abs() <= UNNOTICED_MS_MAX) {
+        return;
+    }
+
     let now_ns = env.clock.now_ns;
     for at_ns in (0..QUERIES).map(|_| rng.between(0, now_ns)).chain([now_ns]) {
         let at_ns = at_ns / MS * MS;

@@ -201,6 +201,7 @@ impl Checks {
 
         let has_limit = (plan.memory_limit_bytes.is_some() && goes_through_log(request))
             || (plan.prefix_quota_bytes.is_some() && !limited_puts(request).is_empty())
+            || (plan.quota_rules.is_some() && matches!(request, Request::Put(_) | Request::Txn(_)))
             || plan.limits.proposals_bytes_max < Limits::default().proposals_bytes_max;
         // The leader decides about a promotion, by its own backlog.
         let may_be_forwarded = matches!(request, Request::MemberPromote { .. });

@@ -15,6 +15,16 @@ use crate::world::machines::machine::Machine;
 use crate::world::machines::process::Process;
 
 impl Checks {
+    /// All that must hold when the faults have ended long ago, and the clients have gone.
+    pub fn check_members_at_rest(&mut self, env: &mut Environment, machines: &Machines) {
+        self.check_leader(env);
+        self.check_alarms(env, machines);
+        self.check_repaired(env, machines);
+        self.check_at_rest(env, machines);
+        self.check_cluster_version(env, machines);
+        self.check_converged(env, machines);
+    }
+
     pub fn check_at_rest(&self, env: &mut Environment, machines: &Machines) {
         for m in self.healthy(machines) {
             let machine = &machines[m];

@@ -9,6 +9,9 @@ use super::{Checks, Witness};
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
+/// A budget for successive turns that count no work and have no effect, such as the next `Ready` of raft-rs.
+const VAIN_TURNS_MAX: u32 = 20;
+
 /// A turn that a node has just taken. None of its effects has been performed.
 #[derive(Clone, Copy)]
 pub struct Turn<'a> {
@@ -121,6 +124,27 @@ impl Checks {
         self.check_wake_up(env, turn);
         self.check_process(env, turn);
         self.note_holdings(env, machines, m);
+    }
+
+    /// Checks that a node does not keep asking for turns in which it does nothing. That holds for any data.
+    pub fn check_vain_turns(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        m: usize,
+        effects: &Effects,
+    ) {
+        let process = machines[m].process.as_ref().expect("it has just taken a turn");
+        let wants_turn = effects.wake_at.is_some_and(|at| at <= process.clock.at(env.clock.now_ns));
+        let is_vain = wants_turn && effects.list.is_empty() && process.node.turn_work() == Default::default();
+
+        let run = &mut self.runs[m];
+        run.vain_count = if is_vain { run.vain_count + 1 } else { 0 };
+        if run.vain_count > VAIN_TURNS_MAX {
+            let name = env.plan.names.of(m);
+            let what = format!("{name} asks for more than {VAIN_TURNS_MAX} turns in which it does nothing");
+            env.fail("busy", "no-turns-without-work", what);
+        }
     }
 
     /// Checks that a node asks for a turn whenever it has work. Otherwise that work would advance only with ticks.

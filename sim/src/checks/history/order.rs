@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use holdfast_core::Status;
 use holdfast_core::base::LeaseId;
+use holdfast_core::internal::changes::ChangesQuery;
 use holdfast_core::request::{AuthRequest, Header, RangeRequest, Request, RequestOp, Response};
 use holdfast_scenarios::is_unknown;
 
@@ -154,6 +155,10 @@ pub fn is_local(request: &Request) -> bool {
         | Request::BackupHistory(_)
         | Request::Defragment => true,
         Request::MemberList { linearizable } => !linearizable,
+        Request::Changes(query) => !matches!(
+            **query,
+            ChangesQuery::Trail { .. } | ChangesQuery::Stamps { is_linearizable: true, .. }
+        ),
         _ => false,
     }
 }
@@ -426,6 +431,8 @@ fn fits(model: &Model, position: usize, op: &Op, actual: &Result<Response, Statu
         (Request::BackupHistory(request), Ok(Response::BackupHistory(chunk))) => {
             history_refusal(view, request).is_none() && history_fits(model, request, chunk)
         }
+        // The model has no times. `small::times` judges the answer.
+        (Request::Changes(_), Ok(Response::Changes { header, .. })) => *header == view.header(),
         (Request::Defragment, actual) => actual.is_ok(),
         (Request::Auth(_), Ok(actual)) => auth::query_response_fits(model, position, op, actual),
         _ => false,

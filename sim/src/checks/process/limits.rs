@@ -10,8 +10,6 @@ use super::{After, Before, Verdict, require};
 use crate::describe;
 use crate::world::clients::leaks::PREFIX;
 
-/// A budget for successive turns that count no work and have no effect, such as the next `Ready` of raft-rs.
-const VAIN_TURNS_MAX: u32 = 20;
 /// From this limit on, the whole account counts. Source: docs/operate/memory.md.
 const REAL_LIMIT_BYTES: u64 = 32 << 20;
 /// A budget for the allocations whose size is that of production, which a simulated limit has no room for.
@@ -23,8 +21,6 @@ const REVISION_BYTES_MIN: u64 = 40;
 
 #[derive(Debug, Default)]
 pub struct Limits {
-    /// The number of successive turns that have done nothing but ask for another one.
-    vain_count: u32,
     /// The deletions of this turn that must be refused, each with the reason.
     deletions: Vec<(WaiterId, String)>,
     /// The writes to the limited prefix in this turn.
@@ -52,17 +48,6 @@ impl Limits {
     }
 
     pub(super) fn check(&mut self, after: &After<'_>) -> Verdict {
-        let turn = after.turn;
-        let is_vain = !turn.is_idle && turn.effects.is_empty() && turn.node.turn_work() == Default::default();
-        self.vain_count = if is_vain { self.vain_count + 1 } else { 0 };
-        require!(
-            "busy",
-            "no-turns-without-work",
-            self.vain_count <= VAIN_TURNS_MAX,
-            "asks for {} turns in which it does nothing, more than {VAIN_TURNS_MAX}",
-            self.vain_count
-        );
-
         for (waiter, why) in self.deletions.drain(..).filter(|_| !after.has_new_state) {
             require!(
                 "refusal",

@@ -98,12 +98,13 @@ fn end_drills(site: &mut Site<'_>) -> Outcome {
         }
 
         let have_witness = |site: &Site<'_>| {
-            site.machines()
-                .any(|m| site.cluster.are_connected(m, original) && site.cluster.are_connected(m, copy))
+            site.machines().any(|m| {
+                site.cluster.world.are_connected(m, original) && site.cluster.world.are_connected(m, copy)
+            })
         };
         // A supervisor may just have started the original again.
         while have_witness(site)
-            && site.cluster.now_ns < site.cluster.members[original].started_ns + DUPLICATE_NS
+            && site.cluster.now_ns() < site.cluster.members[original].started_ns + DUPLICATE_NS
         {
             site.pass(STEP_NS)?;
         }
@@ -147,7 +148,7 @@ fn serving_member(site: &Site<'_>, members: &[usize], right: Lineage) -> Option<
 }
 
 fn is_in_cluster_of(site: &Site<'_>, m: usize, other: usize) -> bool {
-    site.follows(m) && (m == other || site.cluster.are_connected(m, other))
+    site.follows(m) && (m == other || site.cluster.world.are_connected(m, other))
 }
 
 fn grounds_of<'a>(site: &'a Site<'_>, m: usize) -> Option<&'a Grounds> {
@@ -213,7 +214,7 @@ fn restart_holders(site: &mut Site<'_>, holders: &[usize]) -> Outcome {
     for &m in holders {
         let is_waiting = site.node(m).is_some() && !site.is_serving(m);
         let is_stuck =
-            is_waiting && site.cluster.members[m].started_ns + PATIENCE_NS / 2 < site.cluster.now_ns;
+            is_waiting && site.cluster.members[m].started_ns + PATIENCE_NS / 2 < site.cluster.now_ns();
         require!(
             "no_progress",
             "wait-has-next-step",
@@ -241,7 +242,7 @@ fn force(site: &mut Site<'_>, m: usize) -> Outcome {
         site.hosts[other].is_switched_off |= !site.has_members_file;
     }
 
-    site.cluster.members[m].setup.is_forced = true;
+    site.cluster.machine_mut(m).flags.is_forced = true;
     site.hosts[m].is_switched_off = false;
     hosts::start(site, m)?;
     require!("recovery", "advised-force-starts", site.node(m).is_some(), "m{m} cannot be forced");
@@ -270,7 +271,7 @@ fn begin_without_data(site: &mut Site<'_>, members: &[usize]) -> Outcome {
     members.iter().for_each(|m| hosts::move_data_away(site, *m));
 
     for &m in members {
-        if site.cluster.members[m].setup.bootstrap.is_some() {
+        if !site.cluster.machine(m).joins {
             site.hosts[m].awaits_admission = false;
             site.start(m)?;
         }
@@ -347,7 +348,8 @@ fn needs_replacement(site: &Site<'_>, m: usize, endpoint: usize) -> Outcome<bool
         // It has other data, and reports the cluster that it refuses.
         (Some(Verdict::Serve { .. }), _) => site.is_serving(m),
         (Some(verdict), _) => verdict.grounds().is_some_and(|grounds| {
-            !site.cluster.are_connected(m, endpoint) || grounds.next_step.remedy == Some(Remedy::Replace)
+            !site.cluster.world.are_connected(m, endpoint)
+                || grounds.next_step.remedy == Some(Remedy::Replace)
         }),
         (None, Some(Exit::Stopped(Verdict::Stop(grounds)))) => {
             require!(

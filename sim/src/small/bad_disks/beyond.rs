@@ -1,6 +1,7 @@
 //! Courses in which a loss may go unnoticed, or a majority has wrong data. Even then, no member may spread the harm.
 
-use holdfast_core::storage::ledger::{self, DoubtCause};
+use holdfast_core::Request;
+use holdfast_core::storage::ledger::DoubtCause;
 use holdfast_core::verdict::{Reason, Remedy};
 
 use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
@@ -11,6 +12,7 @@ use super::{hosts, operator};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, LEDGER_NS};
 use crate::small::{Outcome, require};
+use crate::world::stalls::Writes;
 
 /// After so many, a member with a short log no longer sees where another one parts from it.
 const MANY_WRITES: u64 = 80;
@@ -53,8 +55,13 @@ fn forget_an_election(site: &mut Site<'_>) -> Outcome {
     let [forgetful, intact] = [1, 2].map(|distance| (lagging + distance) % 3);
 
     site.cluster.lose_power(lagging);
-    let copy = site.cluster.members[forgetful].disk.clone();
+    let copy = site.cluster.machine(forgetful).copy_files();
     write(site, 3)?;
+    if site.cluster.rng.chance(0.3) {
+        drop_entries(site, intact)?;
+        // A snapshot would replace its data.
+        [forgetful, lagging].into_iter().for_each(|m| keep_log(site, m, true));
+    }
     site.cluster.lose_power(forgetful);
     site.cluster.lose_power(intact);
     site.exchange_directory(forgetful, copy, OLDER_COPY);
@@ -143,7 +150,7 @@ fn meet_a_stranger_without_a_ledger(site: &mut Site<'_>) -> Outcome {
     (0..5).for_each(|m| site.cluster.lose_power(m));
 
     [forgetful, stranger].into_iter().for_each(|m| site.cluster.mark_bad(m));
-    site.cluster.members[forgetful].disk.remove(ledger::FILE).expect("it has met others");
+    site.cluster.machine_mut(forgetful).directory.ledger = None;
     let foreign = directory_of_other_cluster(site.cluster.rng.next(), 5, stranger, false)?;
     site.exchange_directory(stranger, foreign, "the directory of an earlier cluster");
     site.cluster.network.cut_off.clear();
@@ -167,12 +174,12 @@ fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
     site.cluster.mark_bad(0);
     site.cluster.network.cut_off.insert(0);
     site.cluster.stop(0);
-    site.cluster.members[0].setup.is_forced = true;
+    site.cluster.machine_mut(0).flags.is_forced = true;
     site.start(0)?;
     site.pass(5 * SECOND)?;
     site.cluster.stop(0);
 
-    site.cluster.members[0].setup.is_forced = false;
+    site.cluster.machine_mut(0).flags.is_forced = false;
     site.hosts[0].has_no_clients = true;
     site.hosts[0].lineage = Lineage::Earlier(0);
     site.cluster.network.cut_off.clear();
@@ -198,7 +205,7 @@ fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
 fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
     site.machines().for_each(|m| keep_log(site, m, true));
     found_cluster(site, false)?;
-    let copies = [0, 1].map(|m| site.cluster.members[m].disk.clone());
+    let copies = [0, 1].map(|m| site.cluster.machine(m).copy_files());
     for is_log_long in [true, false] {
         let m = site.add_machine();
         keep_log(site, m, is_log_long);
@@ -234,7 +241,7 @@ fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
 /// The leader remembers what the member has acknowledged since the copy, and must learn that those entries are gone.
 fn return_to_a_copy_that_does_not_list_the_leader(site: &mut Site<'_>) -> Outcome {
     found_cluster(site, false)?;
-    let copy = site.cluster.members[0].disk.clone();
+    let copy = site.cluster.machine(0).copy_files();
     let newcomer = site.add_machine();
     site.pass(6 * SECOND)?;
     operator::add_learner(site, newcomer)?;
@@ -263,15 +270,12 @@ fn return_to_a_copy_that_does_not_list_the_leader(site: &mut Site<'_>) -> Outcom
 /// A voter that still replays its log names only the voters of that time. A copy from then must wait for the later one.
 fn return_to_an_early_copy_beside_a_replay(site: &mut Site<'_>) -> Outcome {
     let [replaying, copied, newest] = [0, 1, 2];
-    site.prepare_founder(replaying, 2);
-    site.prepare_founder(copied, 2);
-    let cluster_id = site.cluster.members[replaying].setup.config.identity.cluster_id;
-    site.cluster.members[newest].setup.config.identity.cluster_id = cluster_id;
+    site.limit_founders(2);
     keep_log(site, replaying, true);
     site.start_all([replaying, copied])?;
     write(site, 10)?;
 
-    let copy = site.cluster.members[copied].disk.clone();
+    let copy = site.cluster.machine(copied).copy_files();
     operator::add_learner(site, newest)?;
     operator::promote(site, newest)?;
     site.pass(LEDGER_NS + SECOND)?;
@@ -281,8 +285,8 @@ fn return_to_an_early_copy_beside_a_replay(site: &mut Site<'_>) -> Outcome {
     site.machines().for_each(|m| site.cluster.lose_power(m));
     site.cluster.mark_bad(copied);
     site.exchange_directory(copied, copy, OLDER_COPY);
-    site.cluster.members[replaying].setup.config.limits.work_max = 1;
-    site.cluster.members[replaying].turn_ns = 20 * MS;
+    site.cluster.plan_mut(replaying).limits.work_max = 1;
+    site.cluster.plan_mut(replaying).turn_ns = 20 * MS;
     site.start_all([replaying, copied])?;
     site.pass(15 * SECOND)?;
 
@@ -296,12 +300,12 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
     keep_log(site, forgetful, false);
     keep_log(site, witness, true);
     found_cluster(site, false)?;
-    let copies = [forked, forgetful].map(|m| site.cluster.members[m].disk.clone());
+    let copies = [forked, forgetful].map(|m| site.cluster.machine(m).copy_files());
     write(site, MANY_WRITES)?;
 
     site.machines().for_each(|m| site.cluster.lose_power(m));
     site.give_up_guarantee()?;
-    let original = site.cluster.members[forgetful].disk.clone();
+    let original = site.cluster.machine(forgetful).copy_files();
     for (m, copy) in [forked, forgetful].into_iter().zip(copies) {
         site.exchange_directory(m, copy, OLDER_COPY);
         site.start(m)?;
@@ -334,8 +338,8 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
 fn run_a_copy_with_the_same_urls(site: &mut Site<'_>) -> Outcome {
     found_cluster(site, false)?;
     let (original, copy) = (0, site.hosts.len());
-    site.add_copy_of(original, site.cluster.members[original].disk.clone());
-    site.cluster.members[copy].setup = site.cluster.members[original].setup.clone();
+    site.add_copy_of(original, site.cluster.machine(original).copy_files());
+    site.cluster.machine_mut(copy).flags.client_url_of = original;
     site.hosts[copy].has_no_clients = true;
     write(site, 3)?;
 
@@ -353,13 +357,13 @@ fn lose_all_evidence_beside_a_stranger(site: &mut Site<'_>) -> Outcome {
     site.cluster.lose_power(stranger);
     site.give_up_guarantee()?;
 
-    let member = &mut site.cluster.members[damaged];
-    damage_header(&mut member.disk, member.last_append.as_ref().expect("it has run"));
-    member.disk.remove(ledger::FILE).expect("it has met others");
+    let machine = site.cluster.machine_mut(damaged);
+    damage_header(&mut machine.disk, &machine.directory.last_append);
+    machine.directory.ledger = None;
 
     let seed = site.cluster.rng.next();
-    site.cluster.members[stranger].disk =
-        Site::of_earlier_cluster(seed, 3, stranger, |it| shrink_to(it, stranger))?;
+    let foreign = Site::of_earlier_cluster(seed, 3, stranger, |it| shrink_to(it, stranger))?;
+    site.exchange_directory(stranger, foreign, "the directory of an earlier cluster");
     site.hosts[stranger].lineage = Lineage::Earlier(stranger);
     site.has_members_file = true;
     [stranger, damaged].into_iter().try_for_each(|m| hosts::start(site, m))
@@ -370,7 +374,7 @@ fn crash_while_catching_up(site: &mut Site<'_>) -> Outcome {
     let damaged = 0;
     for m in site.machines() {
         keep_log(site, m, true);
-        site.cluster.members[m].setup.config.limits.append_bytes_max = 1;
+        site.cluster.plan_mut(m).limits.append_bytes_max = 1;
     }
     found_cluster(site, false)?;
     write(site, 1)?;
@@ -378,10 +382,10 @@ fn crash_while_catching_up(site: &mut Site<'_>) -> Outcome {
     site.cluster.mark_bad(damaged);
     write(site, 30)?;
 
-    let Cluster { members, rng, .. } = site.cluster;
-    let member = &mut members[damaged];
-    write_noise(&mut member.disk, member.last_append.as_ref().expect("it has run"), rng);
-    member.ledger_ns = Some(RECOVERY_NS);
+    let Cluster { world, rng, .. } = site.cluster;
+    let machine = &mut world.machines[damaged];
+    write_noise(&mut machine.disk, &machine.directory.last_append, rng);
+    world.stall_disk(damaged, Writes::Ledger);
     site.start(damaged)?;
 
     // It may also refuse its log. Otherwise the power fails as soon as it has new entries on its disk.
@@ -403,9 +407,21 @@ fn crash_while_catching_up(site: &mut Site<'_>) -> Outcome {
     Ok(())
 }
 
+/// Lets a member write a checkpoint of its last entry. After its next start, it has no entry in memory.
+fn drop_entries(site: &mut Site<'_>, m: usize) -> Outcome {
+    let interval_ns = site.cluster.load.interval_ns.take();
+    site.pass(SECOND / 2)?;
+    site.cluster.succeed(m, Request::Defragment, "its disk works")?;
+    site.pass(SECOND / 2)?;
+
+    site.cluster.plan_mut(m).limits.log_tail_bytes_max = 0;
+    site.cluster.load.interval_ns = interval_ns;
+    Ok(())
+}
+
 /// Lets a member keep all its entries, or as few as it can.
 fn keep_log(site: &mut Site<'_>, m: usize, is_long: bool) {
-    let limits = &mut site.cluster.members[m].setup.config.limits;
+    let limits = &mut site.cluster.plan_mut(m).limits;
     limits.checkpoint_log_bytes_min = if is_long { 128 << 20 } else { 32 << 10 };
     limits.log_tail_bytes_max = if is_long { 64 << 20 } else { 1 << 10 };
 }

@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-use holdfast_core::storage::ledger;
 use holdfast_core::verdict::Verdict;
 
 use super::advice::{self, Help};
@@ -13,7 +12,8 @@ use super::volume::{Lineage, Volume, return_with_volumes};
 use super::{hosts, operator};
 use crate::plan::SECOND;
 use crate::rng::Rng;
-use crate::small::{Outcome, SmallWorld, Transcript, require};
+use crate::small::cluster::Cluster;
+use crate::small::{Keep, Outcome, Run, SmallWorld, require};
 
 /// The volumes with which the voters return, and their surroundings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,13 +68,13 @@ impl Combination {
     }
 
     /// Returns what the operator had to do.
-    pub fn run(&self, seed: u64, transcript: &Transcript) -> Outcome<Help> {
-        SmallWorld::Volumes
-            .run_script(seed, transcript, |cluster| self.play(&mut Site::new(cluster, self.volumes.len())))
+    pub fn run(&self, seed: u64, keep: Keep) -> Run<Help> {
+        SmallWorld::Volumes.run_script(seed, keep, |cluster| self.play(cluster))
     }
 
-    fn play(&self, site: &mut Site<'_>) -> Outcome<Help> {
+    pub(in crate::small) fn play(&self, cluster: &mut Cluster) -> Outcome<Help> {
         let size = self.volumes.len();
+        let site = &mut Site::new(cluster, size);
         site.log(|| format!("the volumes, from m0 on, are {self}"));
         self.found_cluster(site)?;
 
@@ -115,20 +115,19 @@ impl Combination {
             let started = (0..size).filter(|m| !help.lost.contains(m));
             let newest = started.map(|m| held[m]).max().filter(|_| has_choice && is_first).unwrap_or(0);
             site.cluster.continue_history(newest);
-            site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns;
+            site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns();
         }
         restart_one_by_one(site)?;
         Ok(help)
     }
 
     fn found_cluster(&self, site: &mut Site<'_>) -> Outcome {
-        site.cluster.members.iter_mut().for_each(|member| member.setup.config.admit.learners_max = 8);
         for m in shuffled(site) {
             site.start(m)?;
         }
         write(site, 3)?;
         wait_for_all(site)?;
-        site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns;
+        site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns();
 
         if self.has_learner {
             let learner = site.add_machine();
@@ -205,7 +204,7 @@ fn restart_one_by_one(site: &mut Site<'_>) -> Outcome {
         site.cluster.stop(m);
         if site.cluster.rng.chance(0.1) {
             site.log(|| format!("m{m} loses its ledger"));
-            site.cluster.members[m].disk.remove(ledger::FILE).ok();
+            site.cluster.machine_mut(m).directory.ledger = None;
         }
         hosts::start(site, m)?;
 

@@ -4,15 +4,14 @@
 use holdfast_core::Request;
 use holdfast_core::internal::members::Member;
 use holdfast_core::internal::{HostReport, Remains};
-use holdfast_core::storage::ledger;
 use holdfast_core::verdict::Verdict;
 
 use super::site::{Host, STEP_NS, Site};
 use super::volume::Lineage;
 use crate::plan::SECOND;
-use crate::small::connections::url_of;
 use crate::small::member::Exit;
 use crate::small::{Outcome, require};
+use crate::world::boot::peer_url;
 
 /// The pause of a supervisor before it starts a process again.
 const RESTART_NS: u64 = 4 * SECOND;
@@ -38,13 +37,13 @@ pub fn start(site: &mut Site<'_>, m: usize) -> Outcome {
     if site.node(m).is_some() || site.hosts[m].awaits_admission {
         return Ok(());
     }
-    if follows_file && site.cluster.members[m].disk.names().next().is_none() {
+    if follows_file && site.cluster.machine(m).disk.names().next().is_none() {
         site.hosts[m].awaits_admission = true;
         return Ok(());
     }
 
     site.start(m)?;
-    if std::mem::take(&mut site.cluster.members[m].setup.is_forced) && site.node(m).is_none() {
+    if std::mem::take(&mut site.cluster.machine_mut(m).flags.is_forced) && site.node(m).is_none() {
         // The refusal says to start without the flag.
         return start(site, m);
     }
@@ -100,7 +99,7 @@ fn reports_about(site: &Site<'_>, m: usize) -> Vec<HostReport> {
 }
 
 fn remains(site: &Site<'_>, m: usize) -> Remains {
-    Remains::new(site.cluster.id(m), site.cluster.members[m].disk.read(ledger::FILE).map(Into::into))
+    Remains::new(site.cluster.id(m), site.cluster.machine(m).directory.ledger.clone())
 }
 
 fn check_removed_by_own_cluster(site: &Site<'_>, m: usize) -> Outcome {
@@ -157,7 +156,7 @@ pub fn change_members(site: &mut Site<'_>, endpoint: usize, removes_stopped: boo
     let mut addition = None;
 
     for m in other_hosts(site, endpoint).collect::<Vec<_>>() {
-        let peer_urls = vec![url_of(m)];
+        let peer_urls = vec![peer_url(m)];
         let members = &site.node(endpoint).expect("it serves").state().members;
         let member: Option<Member> = members.iter().find(|member| member.peer_urls == peer_urls).cloned();
         let host = site.hosts[m];

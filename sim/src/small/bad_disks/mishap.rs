@@ -1,8 +1,8 @@
 //! What happens to the directory of a member that is down.
 
-use holdfast_core::internal::driver::Append;
 use holdfast_core::internal::state::{STATE_VERSION, State};
 use holdfast_core::storage::disk::{BLOCK_LEN, round_up};
+use holdfast_core::storage::wal::Identity;
 use holdfast_scenarios::Damage;
 
 use super::site::Site;
@@ -13,6 +13,8 @@ use crate::small::Outcome;
 use crate::small::cluster::Cluster;
 use crate::world::boot::recover_disk;
 use crate::world::disasters::restored_disk;
+use crate::world::machines::machine::Machine;
+use crate::world::machines::storage::Append;
 
 const SECTOR: u64 = 512;
 
@@ -105,54 +107,51 @@ impl Mishap {
         site.log(|| format!("m{m} {}", self.in_words()));
         site.cluster.mark_bad(m);
         let size = site.size;
-        let Cluster { rng, members, .. } = site.cluster;
-        let machine = &mut members[m];
-        machine.has_met_another = false;
-        let append = machine.last_append.clone().expect("it has run");
+        let Cluster { rng, members, world, .. } = site.cluster;
+        members[m].has_met_another = false;
+        let machine = &mut world.machines[m];
+        let append = machine.directory.last_append.clone();
+        let mut disk = machine.copy_files();
 
         let mut may_leave_no_trace = false;
         match self {
             Mishap::Gone => {}
-            Mishap::BitInLastAppend => may_leave_no_trace = flip_bit(&mut machine.disk, &append, rng),
-            Mishap::NoiseInLastAppend => write_noise(&mut machine.disk, &append, rng),
+            Mishap::BitInLastAppend => may_leave_no_trace = flip_bit(&mut disk, &append, rng),
+            Mishap::NoiseInLastAppend => write_noise(&mut disk, &append, rng),
             Mishap::LastAppendLost => {
-                machine.disk.damage(
-                    &append.file,
-                    append.offset + rng.below(append.frames_len),
-                    Damage::LostWrite,
-                );
+                disk.damage(&append.file, append.offset + rng.below(append.frames_len), Damage::LostWrite);
                 may_leave_no_trace = true;
             }
             Mishap::BlockDamaged | Mishap::FileLost => {
-                damage_file(&mut machine.disk, "", self == Mishap::FileLost, rng);
+                damage_file(&mut disk, "", self == Mishap::FileLost, rng);
                 may_leave_no_trace = true;
             }
             Mishap::Empty => {
-                machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
-                if machine.setup.bootstrap.as_ref().is_some_and(|founders| founders.members.len() == 1) {
+                disk = SimDisk::new(rng.next(), DiskFaults::default());
+                if !machine.joins && machine.flags.founder_count == 1 {
                     site.alone.insert(m);
                 }
             }
             Mishap::EarlyCopy => {
-                machine.disk = copies.early[m].directory.clone();
+                disk = copies.early[m].directory.clone();
                 if copies.early[m].is_alone {
                     site.alone.insert(m);
                 }
                 may_leave_no_trace = !copies.early[m].is_alone;
             }
             Mishap::OlderCopy => {
-                machine.disk = copies.directories[m].clone();
+                disk = copies.directories[m].clone();
                 may_leave_no_trace = true;
             }
-            Mishap::OtherMember => machine.disk = copies.directories[(m + 1) % size].clone(),
+            Mishap::OtherMember => disk = copies.directories[(m + 1) % size].clone(),
             Mishap::OtherCluster => {
-                machine.disk = directory_of_other_cluster(rng.next(), size, m, !copies.early.is_empty())?;
+                disk = directory_of_other_cluster(rng.next(), size, m, !copies.early.is_empty())?;
             }
-            Mishap::Restored => {
-                machine.disk = restored_disk(machine.setup.config.identity, &copies.backup, rng)
-            }
-            Mishap::Forced => machine.setup.is_forced = true,
+            Mishap::Restored => disk = restored_disk(identity_of(machine), &copies.backup, rng),
+            Mishap::Forced => machine.flags.is_forced = true,
         }
+
+        machine.replace_files(disk);
 
         let found = recover_disk(&machine.disk, STATE_VERSION).ok().and_then(|recovered| recovered.found);
         let last_frame = found.map(|found| found.log.writer.last());
@@ -161,6 +160,10 @@ impl Mishap {
         }
         Ok(())
     }
+}
+
+pub fn identity_of(machine: &Machine) -> Identity {
+    Identity { cluster_id: machine.flags.cluster_id, member_id: machine.id }
 }
 
 pub fn directory_of_other_cluster(seed: u64, size: usize, m: usize, grows: bool) -> Outcome<SimDisk> {

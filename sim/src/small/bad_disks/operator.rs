@@ -1,27 +1,25 @@
 //! An operator adds and replaces members.
 
 use holdfast_core::Request;
-use holdfast_core::internal::members::Members;
+use holdfast_core::internal::members::{Members, derive_added_member_id};
 
 use super::site::{RECOVERY_NS, Site};
 use crate::plan::SECOND;
-use crate::small::connections::url_of;
 use crate::small::{Outcome, require};
+use crate::world::boot::peer_url;
 
 /// Adds the machine `m` as a learner, and starts it with an empty disk.
 pub fn add_learner(site: &mut Site<'_>, m: usize) -> Outcome {
-    let peer_urls = vec![url_of(m)];
-    let id_in =
-        |members: &Members| members.iter().find(|member| member.peer_urls == peer_urls).map(|it| it.id);
+    let peer_urls = vec![peer_url(m)];
     // The id depends on this time.
     let unix_s = u64::from(site.is_bad(m));
-    let request = Request::MemberAdd { peer_urls: peer_urls.clone(), is_learner: true, unix_s };
-    change(site, &request, |members| id_in(members).is_some())?;
+    let id = derive_added_member_id(&peer_urls, unix_s);
+    site.prepare_newcomer(m, id);
 
-    let member_id = id_in(members(site)).expect("it was added");
+    let request = Request::MemberAdd { peer_urls, is_learner: true, unix_s };
+    change(site, &request, |members| members.get(id).is_some())?;
+
     site.empty_disk(m);
-    site.prepare_newcomer(m, member_id);
-
     site.start(m)?;
     require!(
         "no_progress",
@@ -55,13 +53,13 @@ pub fn remove(site: &mut Site<'_>, m: usize) -> Outcome {
 /// Repeats `move-leader` once a second, until the machine `m` leads.
 pub fn hand_over_to(site: &mut Site<'_>, m: usize) -> Outcome {
     let target = site.cluster.id(m);
-    let end_ns = site.cluster.now_ns + RECOVERY_NS;
+    let end_ns = site.cluster.now_ns() + RECOVERY_NS;
 
     while !site.leads(m) {
         require!(
             "no_progress",
             "newcomer-leads",
-            site.cluster.now_ns < end_ns,
+            site.cluster.now_ns() < end_ns,
             "m{m} does not become the leader"
         );
         let leader = site.machines().find(|other| site.leads(*other));
@@ -84,14 +82,14 @@ pub fn replace(site: &mut Site<'_>, m: usize) -> Outcome {
 
 /// Repeats a request once a second, until the members show its result.
 fn change(site: &mut Site<'_>, request: &Request, is_done: impl Fn(&Members) -> bool) -> Outcome {
-    let end_ns = site.cluster.now_ns + RECOVERY_NS;
+    let end_ns = site.cluster.now_ns() + RECOVERY_NS;
     loop {
         site.request(endpoint(site), request.clone());
         if site.pass_until(SECOND, |site| is_done(members(site)))? {
             return Ok(());
         }
 
-        let has_time = site.cluster.now_ns < end_ns;
+        let has_time = site.cluster.now_ns() < end_ns;
         require!("no_progress", "operator-changes-members", has_time, "the cluster refuses {request:?}");
     }
 }

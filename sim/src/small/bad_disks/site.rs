@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::{Lsn, MemberId};
-use holdfast_core::internal::driver::Setup;
 use holdfast_core::{Node, Request};
 
 use super::volume::Lineage;
@@ -12,8 +11,9 @@ use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, HEARTBEAT_NS};
 use crate::small::load::Load;
-use crate::small::{Outcome, Transcript, require};
+use crate::small::{Keep, Outcome, require};
 use crate::world::boot::bootstrap;
+use crate::world::machines::machine::Flags;
 
 /// The scripts look at the cluster so often.
 pub const STEP_NS: u64 = 50 * MS;
@@ -68,20 +68,28 @@ impl Site<'_> {
         let interval_ns = Some(SECOND / size as u64);
         cluster.load = Load { interval_ns, key_count, value_len_max: 6000, spared: Vec::new() };
 
-        let mut site = Site {
+        let mut plan = cluster.draw_plan(size);
+        plan.membership.learners_max = 8;
+        for member in plan.all_members_mut() {
+            let rng = &mut cluster.rng;
+            member.limits.checkpoint_log_bytes_min = *rng.pick(&[32 << 10, 256 << 10, 128 << 20]);
+            member.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 64 << 20]);
+
+            let flush_ns = rng.log_between(MS / 5, 10 * MS);
+            member.disk.sync_ns = (flush_ns / 2, flush_ns);
+        }
+        cluster.equip(plan);
+
+        Site {
             cluster,
-            hosts: Vec::new(),
+            hosts: vec![Host::default(); size],
             size,
             unaware: BTreeMap::new(),
             holders: BTreeSet::new(),
             alone: BTreeSet::new(),
             has_members_file: false,
             step_count: 0,
-        };
-        for m in 0..size {
-            site.add(Setup::new(bootstrap(m, size)));
         }
-        site
     }
 
     /// Lets an earlier cluster with the same ids run its course. Returns the directory of its machine `m`.
@@ -91,65 +99,68 @@ impl Site<'_> {
         m: usize,
         course: impl FnOnce(&mut Site<'_>) -> Outcome,
     ) -> Outcome<SimDisk> {
-        let mut earlier = Cluster::new(seed, Transcript::new(false));
+        let mut earlier = Cluster::new(seed, Keep::Nothing);
         earlier.calls.value_count = FIRST_EARLIER_VALUE;
         course(&mut Site::new(&mut earlier, size))?;
-        Ok(earlier.members.swap_remove(m).disk)
+        Ok(earlier.machine(m).copy_files())
     }
 
-    fn add(&mut self, mut setup: Setup) -> usize {
-        let rng = &mut self.cluster.rng;
-        setup.config.client_urls = vec![format!("http://m{}:2379", self.hosts.len())];
-        setup.config.limits.checkpoint_log_bytes_min = *rng.pick(&[32 << 10, 256 << 10, 128 << 20]);
-        setup.config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 64 << 20]);
+    /// Before the first start: only so many machines found the cluster, and the others wait for an operator.
+    pub fn limit_founders(&mut self, founder_count: usize) {
+        let mut plan = self.cluster.world.plan().clone();
+        let later = plan.members.split_off(founder_count);
+        plan.membership.joining.splice(..0, later);
+        self.cluster.equip(plan);
 
-        let flush_ns = rng.log_between(MS / 5, 10 * MS);
-        self.hosts.push(Host::default());
-        self.cluster.add_member(setup, flush_ns)
+        for m in founder_count..self.hosts.len() {
+            self.cluster.add_machine(founder_id(m));
+        }
     }
 
     /// Adds a machine that can join the cluster. Returns its number.
     pub fn add_machine(&mut self) -> usize {
-        let m = self.hosts.len();
-        let founder = &self.cluster.members[0].setup.config;
-        let mut setup = Setup::new(bootstrap(m, m + 1));
-        setup.config.identity.cluster_id = founder.identity.cluster_id;
-        setup.config.admit = founder.admit.clone();
-        self.add(setup)
+        self.hosts.push(Host::default());
+        self.cluster.add_machine(founder_id(self.cluster.size()))
     }
 
     /// Adds a machine with the flags of `original` but another address, and with this copy of its disk.
     pub fn add_copy_of(&mut self, original: usize, disk: SimDisk) {
-        let copy = self.add(self.cluster.members[original].setup.clone());
-        self.cluster.members[copy].disk = disk;
+        let copy = self.add_machine();
         self.cluster.mark_bad(copy);
         self.hosts[copy].copy_of = Some(original);
+
+        let [original, machine] =
+            self.cluster.world.machines.get_disjoint_mut([original, copy]).expect("it is new");
+        machine.id = original.id;
+        machine.joins = original.joins;
+        machine.flags = Flags { client_url_of: copy, ..original.flags };
+        machine.replace_files(disk);
     }
 
     /// Gives a machine the flags with which it founds a cluster of this size.
     pub fn prepare_founder(&mut self, m: usize, size: usize) {
-        let founder = Setup::new(bootstrap(m, size));
-        let setup = &mut self.cluster.members[m].setup;
-        setup.config.identity = founder.config.identity;
-        setup.bootstrap = founder.bootstrap;
+        let machine = self.cluster.machine_mut(m);
+        machine.id = founder_id(m);
+        machine.joins = false;
+        machine.flags = Flags::new(m, size);
     }
 
     /// Gives a machine the flags with which it joins under this id.
     pub fn prepare_newcomer(&mut self, m: usize, id: MemberId) {
-        let setup = &mut self.cluster.members[m].setup;
-        setup.config.identity.member_id = id;
-        setup.bootstrap = None;
-        setup.is_forced = false;
+        let machine = self.cluster.machine_mut(m);
+        machine.id = id;
+        machine.joins = true;
+        machine.flags.is_forced = false;
     }
 
     /// `what` describes the new one.
     pub fn exchange_directory(&mut self, m: usize, disk: SimDisk, what: &str) {
         self.log(|| format!("m{m} gets {what}"));
-        self.cluster.members[m].disk = disk;
+        self.cluster.machine_mut(m).replace_files(disk);
     }
 
     pub fn empty_disk(&mut self, m: usize) {
-        self.cluster.members[m].disk = SimDisk::new(self.cluster.rng.next(), DiskFaults::default());
+        self.cluster.machine_mut(m).replace_files(SimDisk::new(0, DiskFaults::default()));
     }
 
     /// From now on, any member may stop, and serve any data.
@@ -176,11 +187,11 @@ impl Site<'_> {
     }
 
     pub fn node(&self, m: usize) -> Option<&Node> {
-        self.cluster.members[m].node()
+        self.cluster.machine(m).node()
     }
 
     pub fn is_serving(&self, m: usize) -> bool {
-        self.cluster.members[m].is_serving()
+        self.cluster.machine(m).is_serving()
     }
 
     pub fn leads(&self, m: usize) -> bool {
@@ -191,7 +202,7 @@ impl Site<'_> {
         self.is_serving(m) && self.node(m).is_some_and(|node| node.gauges().has_leader && !node.is_in_doubt())
     }
 
-    pub fn log(&self, text: impl Fn() -> String) {
+    pub fn log(&mut self, text: impl FnOnce() -> String) {
         self.cluster.log(text);
     }
 
@@ -220,7 +231,7 @@ impl Site<'_> {
             let delay_ns = self.cluster.rng.below(OBJECTION_NS - 2 * HEARTBEAT_NS);
             self.pass(delay_ns)?;
             self.alone.remove(&m);
-            witnesses.into_iter().for_each(|witness| self.cluster.connect_now(witness));
+            witnesses.into_iter().for_each(|witness| self.cluster.world.connect_now(witness));
             self.pass(STEP_NS)?;
         }
         Ok(())
@@ -263,7 +274,7 @@ impl Site<'_> {
         self.cluster.network.severed = pairs.filter(|[m, other]| !self.may_meet(*m, *other)).collect();
 
         // An operator who forces a new cluster gives up writes, so that one has no clients here.
-        let is_spared = |m: &usize| self.cluster.members[*m].setup.is_forced || self.hosts[*m].has_no_clients;
+        let is_spared = |m: &usize| self.cluster.machine(*m).flags.is_forced || self.hosts[*m].has_no_clients;
         self.cluster.load.spared = self.machines().filter(is_spared).collect();
 
         self.step_count += 1;
@@ -281,4 +292,8 @@ impl Site<'_> {
         let mut meetings = self.cluster.meetings.iter().filter(|it| it.from == m && it.to == other);
         !self.is_bad(other) && (self.holders.contains(&other) || meetings.any(|it| it.frame > *last_frame))
     }
+}
+
+fn founder_id(m: usize) -> MemberId {
+    bootstrap(m, m + 1).member_id().expect("the name is in the list")
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::storage::ledger::{self, Ledger};
+use holdfast_core::storage::ledger::Ledger;
 use holdfast_core::{Input, Request};
 
 use super::mishap::{Copies, EarlyCopy, Mishap, damage_file};
@@ -17,8 +17,8 @@ use crate::small::load::PREFIX;
 use crate::small::{Outcome, require};
 use crate::world::boot::bootstrap;
 use crate::world::disasters::restored;
-
-const SCRUB_BYTES: u64 = 8 << 10;
+use crate::world::machines::machine::Machine;
+use crate::world::stalls::Writes;
 
 /// Returns the mishaps of the run.
 pub fn run(cluster: &mut Cluster) -> Outcome<Vec<Mishap>> {
@@ -91,21 +91,19 @@ pub fn found_cluster(site: &mut Site<'_>, grows: bool) -> Outcome<Vec<EarlyCopy>
     }
 
     wait_for_all(site)?;
-    site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns;
+    site.cluster.clocks.upgrade_ns.end = site.cluster.now_ns();
     live(site)?;
     Ok(early)
 }
 
 /// One member founds the cluster, and the others join one by one, as under kubeadm.
 fn grow_cluster(site: &mut Site<'_>) -> Outcome<Vec<EarlyCopy>> {
-    site.prepare_founder(0, 1);
+    site.limit_founders(1);
     site.start(0)?;
     site.pass(5 * SECOND)?;
     let mut early = vec![copy_early(site, 0)];
 
     for m in 1..site.hosts.len() {
-        site.cluster.members[m].setup.config.identity.cluster_id =
-            site.cluster.members[0].setup.config.identity.cluster_id;
         operator::add_learner(site, m)?;
         pause(site, 3)?;
 
@@ -122,7 +120,7 @@ fn grow_cluster(site: &mut Site<'_>) -> Outcome<Vec<EarlyCopy>> {
 fn copy_early(site: &Site<'_>, m: usize) -> EarlyCopy {
     let node = site.node(m).expect("it is running");
     let is_alone = node.state().members.voters().all(|voter| voter.id == node.id());
-    EarlyCopy { directory: site.cluster.members[m].disk.clone(), is_alone }
+    EarlyCopy { directory: site.cluster.machine(m).copy_files(), is_alone }
 }
 
 pub fn wait_for_all(site: &mut Site<'_>) -> Outcome {
@@ -153,15 +151,11 @@ fn live(site: &mut Site<'_>) -> Outcome {
 fn repair_from_memory(site: &mut Site<'_>) -> Outcome {
     let m = shuffled(site)[0];
     site.log(|| format!("the log of m{m} is damaged"));
-    let member = &mut site.cluster.members[m];
-    member.finish_writes(u64::MAX);
-    damage_file(&mut member.disk, "wal/", false, &mut site.cluster.rng);
+    site.cluster.pass_until(RECOVERY_NS, |cluster| cluster.storage(m).is_idle())?;
 
-    let driver = member.driver.as_mut().expect("all members run");
-    driver.scrub_log(&member.disk, SCRUB_BYTES);
-    while driver.is_scrubbing_log() {
-        driver.scrub_log(&member.disk, SCRUB_BYTES);
-    }
+    let Cluster { world, rng, .. } = site.cluster;
+    damage_file(&mut world.machines[m].disk, "wal/", false, rng);
+    world.machines.scrub_log(&mut world.env, m);
     site.pass(5 * SECOND)?;
 
     site.cluster.lose_power(m);
@@ -179,7 +173,7 @@ fn take_copies(site: &mut Site<'_>, early: Vec<EarlyCopy>) -> Copies {
     };
     let backup = restored(state, members);
     Copies {
-        directories: site.cluster.members.iter().map(|member| member.disk.clone()).collect(),
+        directories: site.cluster.world.machines.iter().map(Machine::copy_files).collect(),
         backup,
         early,
     }
@@ -213,12 +207,12 @@ pub fn write(site: &mut Site<'_>, further: u64) -> Outcome {
 /// The power fails again before the member has met another one, or has written its ledger.
 fn crash_during_first_start(site: &mut Site<'_>, m: usize) -> Outcome {
     site.cluster.network.silenced.insert(m);
-    site.cluster.members[m].ledger_ns = Some(RECOVERY_NS);
+    site.cluster.world.stall_disk(m, Writes::Ledger);
     site.start(m)?;
     site.pass(2 * STEP_NS)?;
 
     site.cluster.lose_power(m);
-    site.cluster.members[m].ledger_ns = None;
+    site.cluster.world.release_disk(m);
     site.cluster.network.silenced.clear();
     Ok(())
 }
@@ -229,7 +223,7 @@ fn start_in_disorder(site: &mut Site<'_>, returning: &[usize]) -> Outcome {
         for m in returning {
             let cut_count = site.cluster.rng.below(site.hosts.len() as u64 / 2 + 1) as usize;
             site.cluster.network.cut_off = shuffled(site).into_iter().take(cut_count).collect();
-            if round > 0 && !site.cluster.members[*m].setup.is_forced && site.cluster.rng.chance(0.3) {
+            if round > 0 && !site.cluster.machine(*m).flags.is_forced && site.cluster.rng.chance(0.3) {
                 // A member that has just learned of its loss gets the time to write that down.
                 let cut_off = std::mem::replace(&mut site.cluster.network.cut_off, [*m].into());
                 site.pass(SECOND / 4)?;
@@ -325,11 +319,11 @@ fn replace_stopped_members(site: &mut Site<'_>, copies: &Copies) -> Outcome {
 }
 
 pub fn accept_loss(site: &mut Site<'_>, m: usize) {
-    let contents = site.cluster.members[m].disk.read(ledger::FILE).expect("a member that waits has a ledger");
-    let doubt =
-        Ledger::decode(contents.into()).expect("it is intact").doubt().expect("it has a doubt").clone();
+    let contents =
+        site.cluster.machine(m).directory.ledger.clone().expect("a member that waits has a ledger");
+    let doubt = Ledger::decode(contents).expect("it is intact").doubt().expect("it has a doubt").clone();
 
-    site.cluster.driver(m).inputs.push(Input::LossAccepted(doubt.id));
+    site.cluster.pass_input(m, Input::LossAccepted(doubt.id));
     site.log(|| format!("the operator accepts the loss of m{m}: {}", doubt.explanation));
 }
 

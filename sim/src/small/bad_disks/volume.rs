@@ -1,11 +1,9 @@
 //! The volumes with which the machines of a cluster return.
 
-use holdfast_core::Instant;
-use holdfast_core::internal::driver::Driver;
 use holdfast_core::internal::state::State;
 
 use super::combination::Combination;
-use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
+use super::mishap::{damage_header, directory_of_other_cluster, identity_of, write_noise};
 use super::operator;
 use super::site::Site;
 use super::story::{found_cluster, leave_behind, shuffled, wait_for_all, write};
@@ -13,7 +11,6 @@ use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::SECOND;
 use crate::small::Outcome;
 use crate::small::cluster::{Cluster, LEDGER_NS};
-use crate::small::member::Member;
 use crate::world::boot::bootstrap;
 use crate::world::disasters::{restored, restored_disk};
 
@@ -91,37 +88,38 @@ impl Volume {
         }
 
         let size = site.size;
-        let Cluster { rng, members, .. } = site.cluster;
-        let machine = &mut members[m];
+        let Cluster { rng, world, .. } = site.cluster;
+        let machine = &mut world.machines[m];
         let host = &mut site.hosts[m];
         match self {
             Volume::Intact => {}
             Volume::Down => host.is_switched_off = true,
             Volume::Empty => {
-                machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
+                machine.replace_files(SimDisk::new(rng.next(), DiskFaults::default()));
                 host.lineage = Lineage::Empty;
             }
             Volume::Damaged => {
-                let append = machine.last_append.clone().expect("it has run");
+                let append = machine.directory.last_append.clone();
                 if rng.chance(0.5) {
                     write_noise(&mut machine.disk, &append, rng);
                 } else {
                     damage_header(&mut machine.disk, &append);
                 }
             }
-            Volume::HotCopy | Volume::ColdCopy => machine.disk = copy,
+            Volume::HotCopy | Volume::ColdCopy => machine.replace_files(copy),
             Volume::Restored => {
-                machine.disk = restored_disk(machine.setup.config.identity, &past.backup, rng);
+                machine.replace_files(restored_disk(identity_of(machine), &past.backup, rng));
                 host.lineage = Lineage::Restored;
             }
-            Volume::Forced => machine.setup.is_forced = true,
+            Volume::Forced => machine.flags.is_forced = true,
             Volume::EarlierCluster if past.shrinks => {
-                machine.disk =
-                    Site::of_earlier_cluster(rng.next(), size, m, |earlier| shrink_to(earlier, m))?;
+                machine.replace_files(Site::of_earlier_cluster(rng.next(), size, m, |earlier| {
+                    shrink_to(earlier, m)
+                })?);
                 host.lineage = Lineage::Earlier(m);
             }
             Volume::EarlierCluster => {
-                machine.disk = directory_of_other_cluster(past.earlier_seed, size, m, false)?;
+                machine.replace_files(directory_of_other_cluster(past.earlier_seed, size, m, false)?);
                 host.lineage = Lineage::Earlier(0);
             }
             Volume::RunningTwice => site.add_copy_of(m, copy),
@@ -164,7 +162,7 @@ pub fn return_with_volumes(site: &mut Site<'_>, combination: &Combination) -> Ou
         held.push(match volume {
             Volume::Intact | Volume::Down | Volume::Forced | Volume::RunningTwice => newest,
             Volume::HotCopy | Volume::ColdCopy => copy.revision,
-            Volume::Damaged if can_start(&site.cluster.members[m]) => copy.revision,
+            Volume::Damaged if can_start(site.cluster, m) => copy.revision,
             Volume::Damaged | Volume::Empty | Volume::Restored | Volume::EarlierCluster => 0,
         });
     }
@@ -172,8 +170,8 @@ pub fn return_with_volumes(site: &mut Site<'_>, combination: &Combination) -> Ou
     Ok(held)
 }
 
-fn can_start(member: &Member) -> bool {
-    Driver::start(&member.disk, &member.setup, 0, Instant(0)).is_ok()
+fn can_start(cluster: &Cluster, m: usize) -> bool {
+    cluster.world.refusal_of(m, &cluster.machine(m).disk).is_none()
 }
 
 fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCopy>> {
@@ -186,7 +184,7 @@ fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCo
             site.cluster.stop(m);
         }
         site.log(|| format!("m{m} is copied at revision {revision}"));
-        copies.push((m, VolumeCopy { disk: site.cluster.members[m].disk.clone(), revision }));
+        copies.push((m, VolumeCopy { disk: site.cluster.machine(m).copy_files(), revision }));
 
         if is_cold {
             site.start(m)?;
@@ -210,7 +208,7 @@ pub fn shrink_to(site: &mut Site<'_>, last: usize) -> Outcome {
     if site.cluster.rng.chance(0.3) {
         site.give_up_guarantee()?;
         site.machines().for_each(|m| site.cluster.stop(m));
-        site.cluster.members[last].setup.is_forced = true;
+        site.cluster.machine_mut(last).flags.is_forced = true;
         site.start(last)?;
     } else {
         for m in others {

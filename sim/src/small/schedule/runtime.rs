@@ -15,9 +15,11 @@ use madsim::runtime::Runtime;
 use madsim::task::NodeId;
 use madsim::time::{Sleep, TimeHandle, sleep};
 
-use super::Task;
-use crate::small::Outcome;
 use crate::small::cluster::Cluster;
+use crate::small::{Keep, Outcome};
+use crate::world::World;
+use crate::world::environment::clock::EventQueue;
+use crate::world::event::Event;
 
 thread_local! {
     /// A task of madsim can borrow nothing, and all run on the thread of their script.
@@ -28,10 +30,22 @@ pub struct Schedule {
     seed: u64,
     runtime: OnceCell<Rc<Runtime>>,
     tasks: BTreeMap<Task, Sleeper>,
+    /// What the script has while it lends its cluster.
+    stand_in: Option<Box<Cluster>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Clients,
+    /// Delivers the packets between members.
+    Network,
+    /// The process of a member.
+    Member(usize),
 }
 
 struct Sleeper {
     node: NodeId,
+    events: EventQueue,
     /// `None`: it will run without being woken.
     waker: Option<Waker>,
     /// When its timer wakes it.
@@ -40,7 +54,7 @@ struct Sleeper {
 
 /// The cluster of a script that waits.
 struct Loan {
-    cluster: Cluster,
+    cluster: Box<Cluster>,
     /// Of the last step.
     outcome: Outcome,
     /// `None`: it is the turn of the script, and no task may take a step.
@@ -52,33 +66,41 @@ struct Lender<'a>(&'a mut Cluster);
 
 impl Schedule {
     pub fn new(seed: u64) -> Schedule {
-        Schedule { seed, runtime: OnceCell::new(), tasks: BTreeMap::new() }
+        Schedule { seed, runtime: OnceCell::new(), tasks: BTreeMap::new(), stand_in: None }
     }
 
     fn runtime(&self) -> &Rc<Runtime> {
         self.runtime.get_or_init(|| Rc::new(Runtime::with_seed_and_config(self.seed, Default::default())))
     }
 
-    pub fn spawn(&mut self, task: Task) {
+    fn spawn_task(&mut self, task: Task) {
         let node = self.runtime().create_node().build();
         node.spawn(async move {
             let mut timer = pin!(sleep(Duration::ZERO));
             poll_fn(|context| with_loan(|loan| loan.poll_task(task, timer.as_mut(), context))).await
         });
-        self.tasks.insert(task, Sleeper { node: node.id(), waker: None, alarm_ns: None });
+
+        let sleeper = Sleeper { node: node.id(), events: EventQueue::default(), waker: None, alarm_ns: None };
+        self.tasks.insert(task, sleeper);
     }
 
-    pub fn kill(&mut self, task: Task) {
-        let sleeper = self.tasks.remove(&task).expect("it was spawned");
-        self.runtime().handle().kill(sleeper.node);
+    pub fn spawn(&mut self, m: usize) {
+        self.spawn_task(Task::Member(m));
     }
 
-    pub fn pause(&mut self, task: Task) {
-        self.runtime().handle().pause(self.tasks[&task].node);
+    /// A process may have ended within its start.
+    pub fn kill(&mut self, m: usize) {
+        if let Some(sleeper) = self.tasks.remove(&Task::Member(m)) {
+            self.runtime().handle().kill(sleeper.node);
+        }
     }
 
-    pub fn resume(&mut self, task: Task) {
-        if let Some(sleeper) = self.tasks.get(&task) {
+    pub fn pause(&mut self, m: usize) {
+        self.runtime().handle().pause(self.tasks[&Task::Member(m)].node);
+    }
+
+    pub fn resume(&mut self, m: usize) {
+        if let Some(sleeper) = self.tasks.get(&Task::Member(m)) {
             self.runtime().handle().resume(sleeper.node);
         }
     }
@@ -89,9 +111,15 @@ impl Schedule {
         end_ns: u64,
         mut condition: impl FnMut(&Cluster) -> bool,
     ) -> Outcome<bool> {
-        let runtime = Rc::clone(cluster.schedule.runtime());
-        let _lender = Lender::lend(cluster);
+        let schedule = &mut cluster.schedule;
+        if !schedule.tasks.contains_key(&Task::Clients) {
+            schedule.spawn_task(Task::Clients);
+            schedule.spawn_task(Task::Network);
+        }
+        schedule.distribute(&mut cluster.world);
 
+        let runtime = Rc::clone(schedule.runtime());
+        let _lender = Lender::lend(cluster);
         runtime.block_on(async {
             let mut timer = pin!(sleep(Duration::ZERO));
             poll_fn(|context| {
@@ -102,6 +130,36 @@ impl Schedule {
             poll_fn(|context| with_loan(|loan| loan.poll_script(end_ns, &mut condition, context))).await
         })
     }
+
+    /// Gives each new event of the world to its task. Those of ended processes are dropped.
+    fn distribute(&mut self, world: &mut World) {
+        while let Some((at_ns, event)) = world.env.clock.queue.pop() {
+            if let Some(sleeper) = task_of(world, event).and_then(|task| self.tasks.get_mut(&task)) {
+                sleeper.events.push(at_ns, event);
+            }
+        }
+    }
+
+    fn wake_tasks_with_new_work(&mut self) {
+        for sleeper in self.tasks.values_mut() {
+            let Some(next_ns) = sleeper.events.next_ns() else { continue };
+            let is_too_late = sleeper.alarm_ns.is_none_or(|alarm_ns| next_ns < alarm_ns);
+            if is_too_late && let Some(waker) = sleeper.waker.take() {
+                waker.wake();
+            }
+        }
+    }
+}
+
+fn task_of(world: &World, event: Event) -> Option<Task> {
+    match event {
+        Event::Process { run, .. } => {
+            let run = &world.env.history.runs[run as usize];
+            run.until.is_none().then_some(Task::Member(run.member))
+        }
+        Event::Message { .. } | Event::Handshake { .. } => Some(Task::Network),
+        _ => Some(Task::Clients),
+    }
 }
 
 impl Loan {
@@ -109,15 +167,18 @@ impl Loan {
     fn poll_task(&mut self, task: Task, timer: Pin<&mut Sleep>, context: &mut Context<'_>) -> Poll<()> {
         let Loan { cluster, outcome, script } = self;
         let now_ns = now_ns();
-        let is_due = cluster.next_ns(task).is_some_and(|at_ns| at_ns <= now_ns);
+        let Some(sleeper) = cluster.schedule.tasks.get_mut(&task) else { return Poll::Pending };
+        let is_due = sleeper.events.next_ns().is_some_and(|at_ns| at_ns <= now_ns);
         if is_due && let Some(script) = script.take() {
-            cluster.now_ns = now_ns;
-            *outcome = cluster.advance(task);
+            let (_, event) = sleeper.events.pop().expect("it is due");
+            cluster.world.env.clock.now_ns = now_ns;
+            *outcome = cluster.advance(event);
+            cluster.schedule.distribute(&mut cluster.world);
             script.wake();
         }
 
-        let next_ns = cluster.next_ns(task).filter(|at_ns| *at_ns > now_ns);
         if let Some(sleeper) = cluster.schedule.tasks.get_mut(&task) {
+            let next_ns = sleeper.events.next_ns().filter(|at_ns| *at_ns > now_ns);
             if let Some(at_ns) = next_ns.filter(|_| sleeper.alarm_ns != next_ns) {
                 set_alarm(timer, at_ns, context);
             }
@@ -139,32 +200,22 @@ impl Loan {
             return Poll::Ready(Ok(true));
         }
         if now_ns() >= end_ns {
-            self.cluster.now_ns = now_ns();
+            self.cluster.world.env.clock.now_ns = now_ns();
             return Poll::Ready(Ok(false));
         }
 
-        self.wake_tasks_with_new_work();
+        self.cluster.schedule.wake_tasks_with_new_work();
         self.script = Some(context.waker().clone());
         Poll::Pending
-    }
-
-    fn wake_tasks_with_new_work(&mut self) {
-        let mut tasks = std::mem::take(&mut self.cluster.schedule.tasks);
-        for (task, sleeper) in &mut tasks {
-            let Some(next_ns) = self.cluster.next_ns(*task) else { continue };
-            let is_too_late = sleeper.alarm_ns.is_none_or(|alarm_ns| next_ns < alarm_ns);
-            if is_too_late && let Some(waker) = sleeper.waker.take() {
-                waker.wake();
-            }
-        }
-        self.cluster.schedule.tasks = tasks;
     }
 }
 
 impl Lender<'_> {
     fn lend(owned: &mut Cluster) -> Lender<'_> {
-        let stand_in = Cluster::without_tasks(0, owned.transcript.clone());
-        let cluster = std::mem::replace(owned, stand_in);
+        let stand_in = owned.schedule.stand_in.take();
+        let mut cluster = stand_in.unwrap_or_else(|| Box::new(Cluster::new(0, Keep::Nothing)));
+        std::mem::swap(owned, &mut cluster);
+
         LOAN.set(Some(Loan { cluster, outcome: Ok(()), script: None }));
         Lender(owned)
     }
@@ -172,7 +223,9 @@ impl Lender<'_> {
 
 impl Drop for Lender<'_> {
     fn drop(&mut self) {
-        *self.0 = LOAN.take().expect("only its lender ends a loan").cluster;
+        let mut cluster = LOAN.take().expect("only its lender ends a loan").cluster;
+        std::mem::swap(self.0, &mut cluster);
+        self.0.schedule.stand_in = Some(cluster);
     }
 }
 

@@ -38,6 +38,10 @@ pub struct Slot {
     is_scripted: bool,
     /// Its client grants no credit before the recovery phase.
     never_reads: bool,
+    /// How long its client takes for each response, and when it will have read all that it has received. `None`: it
+    /// reads them together, after a random time.
+    pub reading_ns: Option<u64>,
+    read_at_ns: u64,
     /// Number of watches requested on the stream.
     created: u64,
     /// Revision at which a watch of all keys resumes; 0: there was none yet.
@@ -460,7 +464,19 @@ impl Clients {
         }
         let is_first = state.unacknowledged_bytes == 0;
         state.unacknowledged_bytes += response.credit_bytes();
-        if is_first && !state.never_reads {
+        if state.never_reads {
+            return;
+        }
+
+        if let Some(reading_ns) = state.reading_ns {
+            if !response.events.is_empty() {
+                state.read_at_ns = state.read_at_ns.max(env.clock.now_ns) + reading_ns;
+                env.clock.schedule_at(
+                    state.read_at_ns,
+                    Event::EventsRead { slot, bytes: response.credit_bytes() },
+                );
+            }
+        } else if is_first {
             let (low, high) = env.plan.streams.credit_ns;
             let member = state.member.map_or(0, |member| member as u64);
             let pause_ns = env.random.rng_for("credit", member, env.clock.now_ns).between(low, high);
@@ -469,9 +485,13 @@ impl Clients {
     }
 
     pub fn on_credit(&mut self, env: &mut Environment, machines: &mut Machines, slot: u32) {
+        self.grant_credit(env, machines, slot, self.slots[slot as usize].unacknowledged_bytes);
+    }
+
+    pub fn grant_credit(&mut self, env: &mut Environment, machines: &mut Machines, slot: u32, bytes: u64) {
         let state = &mut self.slots[slot as usize];
-        let bytes = std::mem::take(&mut state.unacknowledged_bytes);
-        state.is_exempt = false;
+        state.unacknowledged_bytes -= bytes;
+        state.is_exempt &= state.unacknowledged_bytes > 0;
         state.frozen_ticks = 0;
         if state.open.is_some() && bytes > 0 {
             if env.plan.planted != Some(PlantedFault::IgnoredCredit) {

@@ -89,6 +89,11 @@ impl EventQueue {
         self.placed = Some((before, event));
     }
 
+    /// The time of the next event, apart from one that was placed.
+    pub fn next_ns(&self) -> Option<u64> {
+        self.heap.peek().map(|Reverse(next)| next.at_ns())
+    }
+
     pub fn pop(&mut self) -> Option<(u64, Event)> {
         if let Some((before, event)) = self.placed
             && self.heap.peek().is_none_or(|Reverse(next)| before.is_met(self.position(next.at_ns())))

@@ -44,15 +44,28 @@ impl Environment {
         message: &PeerMessage,
         is_late: bool,
     ) -> Option<usize> {
+        self.record_packet((from, to), is_late, || {
+            (MessageKind::of(message), describe::peer_message(message))
+        })
+    }
+
+    /// Like `record_sent`, for all that a connection carries.
+    pub fn record_packet(
+        &mut self,
+        (from, to): (usize, usize),
+        is_late: bool,
+        describe: impl FnOnce() -> (MessageKind, String),
+    ) -> Option<usize> {
         let at = self.current_moment();
         let record = self.record.as_mut()?;
+        let (kind, text) = describe();
         Some(record.send(
             at,
             MessageRecord {
                 from,
                 to,
-                kind: MessageKind::of(message),
-                text: describe::peer_message(message),
+                kind,
+                text,
                 sent_ns: at.at_ns,
                 ended_ns: None,
                 result: DeliveryResult::InFlight,
@@ -134,7 +147,32 @@ impl Environment {
             return;
         }
         let name = |id| machines.number_of(id).map_or(format!("{id:x}"), |m| self.plan.names.of(m));
-        let Some(text) = describe::note(&self.plan.names.of(m), note, name) else { return };
-        self.record(|| What::Note(record::Note { member: Some(m), class: Class::Node, text }));
+        let own_name = self.plan.names.of(m);
+        let is_told = self.is_attended() && is_subject_of_small_world(note);
+
+        let text = match note {
+            boundary::Note::Doubting(why) if is_told => Some(format!("{own_name} is in doubt: {why}")),
+            boundary::Note::DoubtEnded { .. } if is_told => Some(format!("{own_name} is no longer in doubt")),
+            boundary::Note::LogRepaired if is_told => Some(format!("{own_name} has repaired its log")),
+            _ => describe::note(&own_name, note, name),
+        };
+        if let Some(text) = text {
+            let class = if is_told { Class::Script } else { Class::Node };
+            self.record(|| What::Note(record::Note { member: Some(m), class, text }));
+        }
     }
+}
+
+fn is_subject_of_small_world(note: &boundary::Note) -> bool {
+    use boundary::Note::{Alarm, AutoCompaction, DataDiffers, DoubtEnded, Doubting, LogRepaired, Removed};
+    matches!(
+        note,
+        Alarm { .. }
+            | AutoCompaction { .. }
+            | DataDiffers { .. }
+            | Doubting(_)
+            | DoubtEnded { .. }
+            | LogRepaired
+            | Removed
+    )
 }

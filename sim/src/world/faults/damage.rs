@@ -14,6 +14,7 @@ use crate::world::event::Event;
 use crate::world::machines::Machines;
 use crate::world::machines::machine::Machine;
 use crate::world::machines::scrubs::DamagedFile;
+use crate::world::machines::storage::Append;
 
 /// Number of bytes that count as the end of a file.
 const END_BYTES: u64 = 64;
@@ -67,7 +68,7 @@ pub fn damage_at_rest(env: &mut Environment, machines: &mut Machines, m: usize) 
         if length == 0 {
             continue;
         }
-        let (last_file, last_append) = &machine.directory.last_append;
+        let Append { file: last_file, offset: last_append, .. } = &machine.directory.last_append;
         let offset = if is_targeted && name == *last_file {
             last_append + env.random.faults.below(2 * END_BYTES)
         } else if is_targeted {
@@ -88,7 +89,7 @@ pub fn damage_at_rest(env: &mut Environment, machines: &mut Machines, m: usize) 
 
 /// Length of the file, or of the part before the last append if that is in it.
 fn bytes_before_last_append(machines: &Machines, m: usize, name: &str) -> u64 {
-    let (file, from) = &machines[m].directory.last_append;
+    let Append { file, offset: from, .. } = &machines[m].directory.last_append;
     let length = machines[m].disk.length(name).unwrap_or(0);
     if file == name { length.min(*from) } else { length }
 }
@@ -106,7 +107,7 @@ pub fn damage_file(
     if !disk.damage(name, offset, damage) {
         return;
     }
-    let (last_file, last_append) = &directory.last_append;
+    let Append { file: last_file, offset: last_append, .. } = &directory.last_append;
     let reach = if let Damage::MisplacedWrite { to } = damage { to.max(offset) } else { offset };
     directory.has_damaged_end |= name == last_file && reach >= *last_append;
     if let Some(before) = before {
@@ -168,7 +169,7 @@ pub fn damage_part(
             (newest, end.saturating_sub(rng.below(END_BYTES)), last)
         }
         Part::LastAppend => {
-            let (file, offset) = machines[m].directory.last_append.clone();
+            let Append { file, offset, .. } = machines[m].directory.last_append.clone();
             (file, offset + rng.below(HEADER_LEN as u64), last)
         }
         Part::Checkpoint => (newest, rng.below(last + 1), last),

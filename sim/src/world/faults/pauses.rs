@@ -25,11 +25,12 @@ pub fn on_suspend_due(env: &mut Environment, machines: &mut Machines, checks: &C
 pub fn suspend(env: &mut Environment, machines: &mut Machines, checks: &Checks, m: usize, lasts_ns: u64) {
     let until_ns = env.clock.now_ns + lasts_ns;
     let machine = &mut machines[m];
-    let Some(process) = machine.process.as_ref().filter(|_| machine.paused_until_ns <= env.clock.now_ns)
-    else {
+    let is_paused = env.clock.now_ns < machine.paused_until_ns;
+    let Some(process) = machine.process.as_mut().filter(|process| !is_paused && !process.is_suspended) else {
         return;
     };
     let run = process.run as u32;
+    process.is_suspended = true;
     machine.paused_until_ns = until_ns;
     env.counts.pauses += 1;
     env.history.suspensions.push(env.clock.now_ns..until_ns);

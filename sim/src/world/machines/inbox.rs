@@ -11,7 +11,7 @@ use crate::checks::cluster::load::{message_bytes, request_bytes};
 use crate::describe;
 use crate::plan::PlantedFault;
 use crate::world::environment::{Environment, Phase, op_of};
-use crate::world::event::Event;
+use crate::world::event::{Event, ProcessEvent};
 
 /// Shortest time of a turn, whatever the plan specifies, so that a node with work left does not stop the clock.
 const TURN_NS: u64 = 20_000;
@@ -29,7 +29,7 @@ pub struct Inbox {
     pub turn_at_ns: Option<u64>,
     /// When the work of the last turn is done.
     busy_until_ns: u64,
-    /// The time of the last `Event::Wake`.
+    /// The time of the last `ProcessEvent::Wake`.
     wake_at_ns: u64,
 }
 
@@ -76,8 +76,8 @@ impl Machines {
             return;
         }
         process.inbox.turn_at_ns = Some(at_ns);
-        let run = process.run as u32;
-        env.clock.schedule_at(at_ns, Event::Turn { run });
+        let run = process.run;
+        env.clock.schedule_at(at_ns, ProcessEvent::Turn.of(run));
     }
 
     pub fn schedule_turn_now(&mut self, env: &mut Environment, m: usize) {
@@ -86,27 +86,28 @@ impl Machines {
 
     /// Tells a member that nobody waits for a response, or holds it.
     pub fn abandon(&mut self, env: &mut Environment, m: usize, op: u32) {
-        self.add_input(env, m, Input::Abandon { waiter: env.waiter_of(op) });
+        self.add_input(env, m, Input::Abandon { waiter: env.history.ops[op as usize].waiter });
     }
 
     /// Schedules the next tick of the node's clock.
     pub fn schedule_tick(&mut self, env: &mut Environment, m: usize) {
         let Some(process) = &self[m].process else { return };
         let clock = process.clock.at(env.clock.now_ns);
-        let run = process.run as u32;
+        let run = process.run;
         let ticks = self.ticks_merged(env, m);
         let process = self[m].process.as_ref().expect("it is running");
         let at_ns = process
             .clock
             .when(clock.plus_ns(ticks * env.plan.settings.heartbeat_ns))
             .max(env.clock.now_ns + 1);
-        env.clock.schedule_at(at_ns, Event::Tick { run });
+        env.clock.schedule_at(at_ns, ProcessEvent::Tick.of(run));
     }
 
     /// The clock of a process continues from the time at which it was suspended.
     pub fn on_resume(&mut self, env: &mut Environment, m: usize, lost_ns: u64) {
         let process = self[m].process.as_mut().expect("it is running");
         process.clock.stand_still(lost_ns);
+        process.is_suspended = false;
         // Its timers are due later now. A turn that was scheduled for the old time is only early.
         self.schedule_turn(env, m, env.clock.now_ns + 1);
     }
@@ -148,7 +149,7 @@ impl Machines {
         let input_units = units_of_inputs(&inputs);
         let wall_ms = self[m].wall_ms(env);
         self.probe(env, m);
-        let Machine { process, timeline, .. } = &mut self[m];
+        let Machine { process, timeline, turn_rng, .. } = &mut self[m];
         let process = process.as_mut().expect("it is running");
         let clock = process.clock.at(env.clock.now_ns);
         let turn = env.counts.turns;
@@ -174,7 +175,9 @@ impl Machines {
         }
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
-        let work_ns = work_ns(env, m, units);
+        let turn_ns = env.plan.member(m).turn_ns;
+        let own_ns = if turn_ns > 0 { turn_rng.between(turn_ns / 2, turn_ns) } else { 0 };
+        let work_ns = own_ns + work_ns(env, m, units);
         process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
         timeline.after_turn(&process.node, &effects.list, work_ns);
         // The file is read at once, so the next turn is due.
@@ -184,7 +187,7 @@ impl Machines {
         if let Some(wake_at) = effects.wake_at.filter(|wake_at| *wake_at > clock) {
             let at_ns = process.clock.when(wake_at).max(env.clock.now_ns + 1);
             if std::mem::replace(&mut process.inbox.wake_at_ns, at_ns) != at_ns {
-                env.clock.schedule_at(at_ns, Event::Wake { run: process.run as u32 });
+                env.clock.schedule_at(at_ns, ProcessEvent::Wake.of(process.run));
             }
         } else if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {
             self.schedule_turn(env, m, at_ns.max(env.clock.now_ns + TURN_NS.max(env.plan.timing.turn_ns.0)));

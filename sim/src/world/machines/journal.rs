@@ -62,7 +62,7 @@ impl Journal {
         }
     }
 
-    fn set_clock(&mut self, ahead_ms: i64) {
+    pub fn set_clock(&mut self, ahead_ms: i64) {
         self.ahead_ms = ahead_ms;
         if ahead_ms != 0 {
             self.errors_ms.push(ahead_ms);

@@ -3,17 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::base::{ClusterId, LogIndex, MemberId};
 use holdfast_core::boundary::PastSize;
-use holdfast_core::storage::wal::Watermark;
+use holdfast_core::storage::ledger;
+use holdfast_core::storage::wal::watermark;
+use holdfast_core::{Effect, Node};
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 
 use super::journal::Journal;
 use super::process::Process;
 use super::scrubs::DamagedFile;
+use super::storage::Append;
 use super::timeline::Timeline;
-use crate::disk::{DiskFaults, SimDisk};
+use crate::disk::{DiskFaults, SimDisk, parent};
 use crate::rng::Rng;
+use crate::world::boot::bootstrap;
+use crate::world::faults::accidents::put;
+use crate::world::stalls::Writes;
 
 /// The machine of a member: everything that outlives its processes, and the process.
 pub struct Machine {
@@ -21,6 +27,7 @@ pub struct Machine {
     pub disk: SimDisk,
     pub process: Option<Process>,
     pub directory: Directory,
+    pub flags: Flags,
     /// Its member was added to a running cluster.
     pub joins: bool,
     /// Its first process has started, or will start soon.
@@ -39,6 +46,13 @@ pub struct Machine {
     pub event_counters: [OccurrenceCounter; 5],
     /// Crashes that are still to come.
     pub pending_crashes: Vec<PendingCrash>,
+    /// It loses power before it performs the next effect of this kind.
+    pub fatal_effect: Option<fn(&Effect) -> bool>,
+    pub stalled: BTreeSet<Writes>,
+    /// The next steps of checkpoints that fail.
+    pub failing_step_count: u32,
+    /// What all its processes have appended to the log, in whole blocks.
+    pub appended_bytes: u64,
     /// Number of process runs so far.
     pub run_count: u64,
     /// Random generators for the times of its turns, and for those of its completions.
@@ -59,13 +73,35 @@ pub struct Machine {
     pub etcd: Etcd,
 }
 
+/// What the command line of a machine says about its member.
+#[derive(Clone, Copy, Debug)]
+pub struct Flags {
+    /// The machines whose name and client URL it has. Only those of a copy are not its own.
+    pub name_of: usize,
+    pub client_url_of: usize,
+    /// The size of the cluster that it founds with an empty directory, unless it joins one.
+    pub founder_count: usize,
+    /// A directory with data has its own.
+    pub cluster_id: ClusterId,
+    /// `--force-new-cluster`.
+    pub is_forced: bool,
+}
+
+impl Flags {
+    pub fn new(m: usize, founder_count: usize) -> Flags {
+        let cluster_id = bootstrap(0, founder_count).cluster_id();
+        Flags { name_of: m, client_url_of: m, founder_count, cluster_id, is_forced: false }
+    }
+}
+
 impl Machine {
-    pub fn new(id: MemberId, seed: u64, faults: DiskFaults) -> Machine {
+    pub fn new(id: MemberId, flags: Flags, seed: u64, faults: DiskFaults) -> Machine {
         Machine {
             id,
             disk: SimDisk::new(seed, faults),
             process: None,
             directory: Directory::default(),
+            flags,
             joins: false,
             has_started: true,
             is_known: true,
@@ -75,6 +111,10 @@ impl Machine {
             stays_down: false,
             event_counters: [OccurrenceCounter::default(); 5],
             pending_crashes: Vec::new(),
+            fatal_effect: None,
+            stalled: BTreeSet::new(),
+            failing_step_count: 0,
+            appended_bytes: 0,
             run_count: 0,
             turn_rng: Rng::named(seed, "turns"),
             completion_rng: Rng::named(seed, "lanes"),
@@ -131,6 +171,43 @@ impl Machine {
         }
     }
 
+    pub fn node(&self) -> Option<&Node> {
+        self.process.as_ref().map(|process| &process.node)
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_serving)
+    }
+
+    /// The whole data directory, with the ledger and the watermark as files.
+    pub fn copy_files(&self) -> SimDisk {
+        let mut disk = self.disk.clone();
+        let Directory { ledger, watermark, .. } = &self.directory;
+
+        for (name, contents) in [(ledger::FILE, ledger), (watermark::FILE, watermark)] {
+            let Some(contents) = contents else { continue };
+            put(&mut disk, name, contents).expect("the disk has space");
+            disk.sync_dir(parent(name));
+        }
+        disk
+    }
+
+    /// Replaces the whole data directory by one that `copy_files` could have returned.
+    pub fn replace_files(&mut self, mut disk: SimDisk) {
+        assert!(self.process.is_none(), "no process has the directory open");
+        let [ledger, watermark] = [ledger::FILE, watermark::FILE].map(|name| {
+            let contents = disk.read(name)?;
+            disk.remove(name).expect("it was read");
+            disk.sync_dir(parent(name));
+            Some(Bytes::from(contents))
+        });
+
+        let last_append = std::mem::take(&mut self.directory.last_append);
+        self.directory = Directory { ledger, watermark, last_append, ..Directory::default() };
+        self.disk.counts.damaged = disk.counts.damaged;
+        self.disk.take_files_of(disk);
+    }
+
     /// Index of the current process run, if the process is running.
     pub fn run_number(&self) -> Option<usize> {
         self.process.as_ref().map(|process| process.run)
@@ -166,14 +243,14 @@ pub struct PendingCrash {
 /// What has happened to the data directory of a machine, which decides what its recovery may report.
 #[derive(Default)]
 pub struct Directory {
-    /// File and offset of the last append on disk.
-    pub last_append: (String, u64),
+    /// The last append that was flushed.
+    pub last_append: Append,
     /// That append, or the space after it, has been damaged.
     pub has_damaged_end: bool,
     /// The ledger, which is replaced as a whole.
     pub ledger: Option<Bytes>,
     /// The watermark. It is not among the files of the disk, because it is on another one if the log has its own.
-    pub watermark: Option<Watermark>,
+    pub watermark: Option<Bytes>,
     /// The size of the database when the member last served clients.
     pub past_size: Option<PastSize>,
     /// A copy of the disk from before the last start, if an operator may put it back.

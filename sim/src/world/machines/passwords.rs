@@ -8,7 +8,7 @@ use super::Machines;
 use crate::plan::MS;
 use crate::rng::Rng;
 use crate::world::environment::Environment;
-use crate::world::event::{Completion, Event};
+use crate::world::event::{Completion, ProcessEvent};
 
 /// Longest time to make or check a hash.
 const TAKES_NS_MAX: u64 = 300 * MS;
@@ -41,8 +41,8 @@ impl Machines {
         let process = self[m].process.as_mut().expect("it is running");
         let slot = process.passwords.len() as u32;
         process.passwords.push(Some(input));
-        let run = process.run as u32;
-        env.clock.schedule_after(takes_ns, Event::Complete { run, completion: Completion::Password(slot) });
+        let run = process.run;
+        env.clock.schedule_after(takes_ns, ProcessEvent::Complete(Completion::Password(slot)).of(run));
     }
 
     pub fn on_password(&mut self, env: &mut Environment, m: usize, slot: u32) {

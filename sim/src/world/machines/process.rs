@@ -10,6 +10,7 @@ use holdfast_core::internal::cluster_version::ClusterVersion;
 use super::inbox::Inbox;
 use super::responses::RenewalStream;
 use super::storage::Storage;
+use crate::world::connections::Connections;
 
 /// A running process: a node, and what the server has around it.
 pub struct Process {
@@ -17,7 +18,11 @@ pub struct Process {
     pub release: ClusterVersion,
     /// Index into `History::runs`.
     pub run: usize,
+    /// Whether a server would accept clients.
+    pub is_serving: bool,
     pub clock: ProcessClock,
+    /// Whether its clock stands still. The lost time is subtracted when that ends.
+    pub is_suspended: bool,
     pub inbox: Inbox,
     pub storage: Storage,
     pub renewals: RenewalStream,
@@ -29,6 +34,7 @@ pub struct Process {
     pub disconnected: Vec<(MemberId, u64)>,
     /// Its last exchange of introductions with each run of another process.
     pub meetings: BTreeMap<usize, Meeting>,
+    pub connections: Connections,
     /// The period in which it has last received rules for prefixes.
     rules_period: Option<u64>,
     pub effects: Effects,
@@ -69,7 +75,9 @@ impl Process {
             node,
             release,
             run,
+            is_serving: false,
             clock,
+            is_suspended: false,
             inbox: Inbox::default(),
             storage,
             renewals: RenewalStream::default(),
@@ -77,6 +85,7 @@ impl Process {
             connected: BTreeMap::new(),
             disconnected: Vec::new(),
             meetings: BTreeMap::new(),
+            connections: Connections::default(),
             rules_period: None,
             effects: Effects::default(),
         }
@@ -89,6 +98,7 @@ impl Process {
 
     pub fn disconnect(&mut self, member: MemberId, now_ns: u64) {
         self.connected.remove(&member);
+        self.connections.close(member);
         self.disconnected.push((member, now_ns));
     }
 

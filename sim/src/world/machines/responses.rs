@@ -10,6 +10,7 @@ use super::Machines;
 use crate::history::Op;
 use crate::plan::MS;
 use crate::workload::greedy;
+use crate::world::clients::NEVER;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 
@@ -55,19 +56,19 @@ impl Machines {
     }
 
     /// A response that counts against the budget does so until its client has read it.
-    pub fn begin_sending(&self, env: &mut Environment, m: usize, waiter: WaiterId) {
-        let is_held = self[m].process.as_ref().is_some_and(|process| process.node.holds_response(waiter));
-        if is_held && env.plan.member(m).client_memory_bytes.is_some() {
-            let mut rng = env.random.rng_for("sending", m as u64, env.clock.now_ns);
-            let mut sending_ns = rng.between(1, SENDING_NS_MAX);
-            if env.plan.member(m).memory_limit_bytes.is_some()
-                && env.phase == Phase::Faults
-                && rng.chance(FROZEN_SHARE)
-            {
-                sending_ns = FROZEN_NS;
-            }
-            env.clock.schedule_after(sending_ns, Event::ResponseSent { op: waiter.0 as u32 });
+    pub fn begin_sending(&self, env: &mut Environment, m: usize, waiter: WaiterId, reading_ns: Option<u64>) {
+        let is_held = self[m].node().is_some_and(|node| node.holds_response(waiter));
+        if !is_held || env.plan.member(m).client_memory_bytes.is_none() || reading_ns == Some(NEVER) {
+            return;
         }
+
+        let sending_ns = reading_ns.unwrap_or_else(|| {
+            let mut rng = env.random.rng_for("sending", m as u64, env.clock.now_ns);
+            let usual_ns = rng.between(1, SENDING_NS_MAX);
+            let may_freeze = env.plan.member(m).memory_limit_bytes.is_some() && env.phase == Phase::Faults;
+            if may_freeze && rng.chance(FROZEN_SHARE) { FROZEN_NS } else { usual_ns }
+        });
+        env.clock.schedule_after(sending_ns, Event::ResponseSent { op: waiter.0 as u32 });
     }
 
     pub fn on_response_sent(&mut self, env: &mut Environment, op: u32) {

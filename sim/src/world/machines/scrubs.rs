@@ -1,10 +1,11 @@
 //! A process scrubs its checkpoints and its log, and reports damage to its node.
 
-use bytes::Bytes;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::Input;
+use holdfast_core::internal::driver::ReliableDisk;
 use holdfast_core::storage::checkpoint::Scrub;
 use holdfast_core::storage::checkpoint::files::checkpoint_file;
+use holdfast_core::storage::wal::scrub::LogScrub;
 
 use super::Machines;
 use super::machine::Machine;
@@ -14,8 +15,11 @@ use crate::record::Class;
 use crate::world::environment::Environment;
 
 /// What a process has found out about its checkpoints.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Default)]
 pub struct Scrubbing {
+    /// The passes that have begun.
+    pub log: Option<LogScrub>,
+    pub checkpoints: Option<Scrub>,
     /// How often the disk had been damaged at the last scrub.
     damage_count: u64,
     log_damage_count: u64,
@@ -50,28 +54,51 @@ impl Machines {
             .collect()
     }
 
-    /// On each tick: scrubs the log of a process after new damage, between two appends.
+    /// On each tick: scrubs the whole log of a process after new damage, between two appends.
     pub fn scrub_log(&mut self, env: &mut Environment, m: usize) {
-        let Machine { disk, directory, process, .. } = &mut self[m];
-        let Process { storage, inbox, .. } = process.as_mut().expect("it is running");
+        let Machine { disk, process, .. } = &mut self[m];
+        let storage = &mut process.as_mut().expect("it is running").storage;
         if storage.scrubbing.log_damage_count == disk.counts.damaged || !storage.log_queue.is_idle() {
             return;
         }
         storage.scrubbing.log_damage_count = disk.counts.damaged;
 
-        let mut scrub = storage.layout.scrub();
-        while !scrub.is_finished() {
-            let read_all = |path: &str, _, _| disk.read(path).map(Bytes::from).ok_or("no such file");
-            if let Err(damaged) = scrub.step(u64::MAX, read_all) {
-                let through =
-                    storage.layout.on_damaged(&damaged).expect("no segment was reclaimed meanwhile");
-                inbox.news.push(Input::DamagedLog(through));
-                directory.has_received = true;
-                return env.log(Some(m), Class::Disk, |names| {
-                    format!("{m} finds damage in {damaged}", m = names.of(m))
-                });
-            }
-        }
+        let is_scrubbing =
+            |it: &Machine| it.process.as_ref().is_some_and(|it| it.storage.scrubbing.log.is_some());
+        while self.scrub_log_chunk(env, m, u64::MAX).is_none() && is_scrubbing(&self[m]) {}
+    }
+
+    /// Scrubs the next chunk of the log, unless an append is in progress. Returns the damage that it has reported.
+    pub fn scrub_log_chunk(&mut self, env: &mut Environment, m: usize, bytes: u64) -> Option<String> {
+        let Machine { disk, directory, process, .. } = &mut self[m];
+        let Process { storage, inbox, .. } = process.as_mut().filter(|it| it.storage.log_queue.is_idle())?;
+
+        let scrub = storage.scrubbing.log.get_or_insert_with(|| storage.layout.scrub());
+        let result = scrub.step(bytes, |path, offset, len| disk.read_part(path, offset, len));
+        storage.scrubbing.log.take_if(|scrub| scrub.is_finished());
+
+        let damaged = result.err()?;
+        inbox.news.push(Input::DamagedLog(storage.layout.on_damaged(&damaged)?));
+        directory.has_received = true;
+        env.log(Some(m), Class::Disk, |names| format!("{m} finds damage in {damaged}", m = names.of(m)));
+        Some(damaged.to_string())
+    }
+
+    /// Scrubs the next chunk of a checkpoint. Returns the damage that it has reported.
+    pub fn scrub_checkpoint_chunk(&mut self, env: &mut Environment, m: usize, bytes: u64) -> Option<String> {
+        let Machine { disk, process, .. } = &mut self[m];
+        let Process { storage, inbox, .. } = process.as_mut().filter(|it| it.may_scrub_checkpoints())?;
+
+        let new_scrub = || Scrub::new(&storage.checkpoints, |path| disk.length(path));
+        let scrub = storage.scrubbing.checkpoints.get_or_insert_with(new_scrub);
+        let result = scrub.step(bytes, |path, offset, len| disk.read_part(path, offset, len));
+        storage.scrubbing.checkpoints.take_if(|scrub| scrub.is_finished());
+
+        let damaged = result.err()?;
+        storage.checkpoints.on_damaged(damaged.index);
+        inbox.news.push(Input::DamagedCheckpoint(damaged.index));
+        env.log(Some(m), Class::Disk, |names| format!("{m} finds damage in {damaged}", m = names.of(m)));
+        Some(damaged.to_string())
     }
 
     /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node,
@@ -81,13 +108,9 @@ impl Machines {
         let machine = &mut self[m];
         let disk = &machine.disk;
         let process = machine.process.as_mut().expect("it is running");
-        let before = process.storage.scrubbing;
-        let is_new = before.damage_count != disk.counts.damaged;
-        if !(is_new || before.is_damaged)
-            || !process.storage.checkpoint_queue.is_idle()
-            || before.is_completion_in_flight
-            || process.inbox.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. }))
-        {
+        let was_damaged = process.storage.scrubbing.is_damaged;
+        let is_new = process.storage.scrubbing.damage_count != disk.counts.damaged;
+        if !(is_new || was_damaged) || !process.may_scrub_checkpoints() {
             return None;
         }
         let mut scrub = Scrub::new(&process.storage.checkpoints, |path| disk.length(path));
@@ -96,9 +119,9 @@ impl Machines {
             let read_all = |path: &str, _, _| disk.read(path).map(Into::into).ok_or("no such file");
             damaged.extend(scrub.step(u64::MAX, read_all).err());
         }
-        process.storage.scrubbing =
-            Scrubbing { damage_count: disk.counts.damaged, is_damaged: !damaged.is_empty(), ..before };
-        env.marks.hit_if(Mark::DamagedCheckpointReplaced, before.is_damaged && damaged.is_empty());
+        process.storage.scrubbing.damage_count = disk.counts.damaged;
+        process.storage.scrubbing.is_damaged = !damaged.is_empty();
+        env.marks.hit_if(Mark::DamagedCheckpointReplaced, was_damaged && damaged.is_empty());
         let found: Vec<LogIndex> = damaged.iter().map(|damaged| damaged.index).collect();
         damaged.retain(|_| is_new);
         for damaged in &damaged {
@@ -109,5 +132,14 @@ impl Machines {
             env.log(Some(m), Class::Disk, |names| format!("{m} finds damage in {damaged}", m = names.of(m)));
         }
         Some(found)
+    }
+}
+
+impl Process {
+    /// A report must not overtake the completion of a step.
+    fn may_scrub_checkpoints(&self) -> bool {
+        self.storage.checkpoint_queue.is_idle()
+            && !self.storage.scrubbing.is_completion_in_flight
+            && !self.inbox.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. }))
     }
 }

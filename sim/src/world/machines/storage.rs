@@ -15,7 +15,7 @@ use crate::disk::{DiskError, SimDisk};
 use crate::disk_ops::Flush;
 use crate::plan::BLOCK_BYTES;
 use crate::world::environment::Environment;
-use crate::world::event::{Completion, Event};
+use crate::world::event::{Completion, Event, ProcessEvent};
 
 /// The files of a process, and the queues that write them.
 pub struct Storage {
@@ -31,8 +31,8 @@ pub struct Storage {
     pub removal_queue: DiskQueue,
     /// The operations that the removal queue performs next.
     removals: Vec<DiskOp>,
-    /// File and offset of the last planned append.
-    pub append_at: (String, u64),
+    /// The last append that was planned.
+    pub last_append: Append,
     /// The segments to which it has stopped appending, each with a frame that is in a later one.
     full_segments: Vec<(String, Lsn)>,
     /// The segments of which the node needs no frame.
@@ -41,6 +41,19 @@ pub struct Storage {
     pub watermark: Option<Watermark>,
     /// The ledger that is being written.
     pub ledger: Option<Bytes>,
+    /// The ends of the writes that a script has stalled.
+    pub stalled_events: Vec<Event>,
+}
+
+/// An append, with its place on the disk.
+#[derive(Clone, Debug, Default)]
+pub struct Append {
+    pub file: String,
+    pub offset: u64,
+    /// The length of its frames, without the padding.
+    pub frames_len: u64,
+    /// Its last frame.
+    pub through: Lsn,
 }
 
 impl Storage {
@@ -56,11 +69,12 @@ impl Storage {
             spare_queue: DiskQueue::default(),
             removal_queue: DiskQueue::default(),
             removals: Vec::new(),
-            append_at: (String::new(), 0),
+            last_append: Append::default(),
             full_segments: Vec::new(),
             reclaimed: Vec::new(),
             watermark: None,
             ledger: None,
+            stalled_events: Vec::new(),
         }
     }
 
@@ -88,7 +102,9 @@ impl Storage {
                     "the log is written in whole blocks, as direct I/O demands"
                 );
                 if let [.., DiskOp::Write { file, offset, .. }, DiskOp::Sync { .. }] = &ops[..] {
-                    let (before, _) = std::mem::replace(&mut self.append_at, (file.clone(), *offset));
+                    let frames_len = frames.len() as u64;
+                    let append = Append { file: file.clone(), offset: *offset, frames_len, through };
+                    let before = std::mem::replace(&mut self.last_append, append).file;
                     if before != *file {
                         self.full_segments.push((before, through));
                     }
@@ -103,6 +119,9 @@ impl Storage {
         if self.checkpoint_queue.is_idle()
             && let Some(step) = self.checkpoint_waiting.take()
         {
+            if matches!(step, CheckpointStep::End { .. }) {
+                self.scrubbing.checkpoints = None;
+            }
             let ops = self.checkpoints.plan(step);
             self.checkpoint_queue.start(ops, Done::Checkpointed);
         }
@@ -121,6 +140,12 @@ impl Storage {
         {
             self.spare_queue.start(ops, Done::Prepared);
         }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        [&self.log_queue, &self.checkpoint_queue, &self.spare_queue, &self.removal_queue]
+            .iter()
+            .all(|it| it.is_idle())
     }
 
     pub fn queue(&mut self, kind: DiskQueueKind) -> &mut DiskQueue {
@@ -247,10 +272,15 @@ impl Machines {
         let process = self[m].process.as_mut().expect("it is running");
         process.storage.scrubbing.is_completion_in_flight |=
             matches!(completion, Completion::Checkpointed(_));
-        let run = process.run as u32;
+        let run = process.run;
         let (low, high) = env.plan.timing.completion_ns;
-        let pause_ns = self[m].completion_rng.between(low, high);
-        env.clock.schedule_after(pause_ns, Event::Complete { run, completion });
+        let mut pause_ns = self[m].completion_rng.between(low, high);
+
+        let step_ns = env.plan.member(m).step_ns;
+        if step_ns > 0 && matches!(completion, Completion::Checkpointed(_)) {
+            pause_ns += self[m].completion_rng.between(step_ns / 2, step_ns);
+        }
+        env.clock.schedule_after(pause_ns, ProcessEvent::Complete(completion).of(run));
     }
 
     pub fn on_complete(&mut self, env: &mut Environment, m: usize, completion: Completion) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_core::Status;
-use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term, WatchId};
+use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term, WaiterId, WatchId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchEvent, WatchResponse};
 use holdfast_core::internal::backup::Backup;
 use holdfast_core::internal::command::RequestId;
@@ -172,6 +172,7 @@ impl ModelCluster {
         let credentials = self.credentials.clone();
         let member = self.history.runs[run].member;
         self.history.ops.push(Op {
+            waiter: WaiterId(self.history.ops.len() as u64),
             client: 0,
             member,
             run,
