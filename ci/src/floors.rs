@@ -13,7 +13,7 @@ const CORE: Floors = &[
     &["codec"],
     &["encoded"],
     &["base", "byte_queue", "disk", "footprint", "holdings", "memory", "quotas", "status", "url", "work"],
-    &["cluster_version", "keyset", "sizes", "stamp", "wal"],
+    &["cluster_version", "keyset", "lineage", "sizes", "stamp", "wal"],
     &["auth", "checkpoint", "lease", "members", "mvcc", "raft", "seen"],
     &["ledger", "state"],
     &["changes"],

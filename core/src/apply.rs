@@ -11,6 +11,7 @@
 mod admin_changes;
 mod from_etcd;
 mod preview;
+mod small;
 
 pub(crate) use from_etcd::check_ranges as check_ranges_for_etcd;
 pub(crate) use preview::members_after;
@@ -18,19 +19,20 @@ pub(crate) use preview::members_after;
 use std::collections::VecDeque;
 
 use self::admin_changes::Description;
+use self::small::{apply_checkpoint, apply_small};
 use crate::auth::{AuthEvent, Principal};
 use crate::base::{LeaseId, LogIndex, MemberId, Term};
 use crate::boundary::EndedLease;
-use crate::cluster_version::ClusterVersion;
 use crate::codec::DecodeError;
-use crate::command::{Action, AuthChange, Command, CommandHeader, LeaseCheckpoint, RequestId};
+use crate::command::{Action, Command, CommandHeader, LeaseCheckpoint, RequestId};
 use crate::conf::ConfCommand;
 use crate::entry_report::Reporter;
+use crate::lineage::{self, Claim};
 use crate::permit;
 use crate::raft::{Committed, Payload};
-use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
+use crate::request::{Alarm, Request, Response};
 use crate::stamp::{Author, Cause, ClientAddress, Envelope, StampedClient};
-use crate::state::{STATE_IS_NEWER, State};
+use crate::state::{LINEAGE_SINCE, STATE_IS_NEWER, State};
 use crate::status::Status;
 use crate::txn::{GRANT_COST_BYTES, Ranges, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
 use crate::work::spend_bytes;
@@ -52,6 +54,8 @@ pub enum Change {
     None,
     /// The first entry of a leader's term.
     TermStarted,
+    /// The same, for the first leader after a restore or a forced start.
+    RevisionsSkipped,
     Conf(Box<ConfCommand>),
     /// A lease was granted.
     Granted {
@@ -245,20 +249,16 @@ impl Applier {
         let address = open_envelope(state, &mut payload).map_err(unreadable)?;
         let (mut command, is_from_etcd) = match payload {
             Payload::Empty => return Ok(without_result(Change::TermStarted)),
+            Payload::Claim(_) if self.version_max < LINEAGE_SINCE => {
+                return Err(Unreadable { index, why: STATE_IS_NEWER });
+            }
+            Payload::Claim(bytes) => {
+                let claim = Claim::from_entry(bytes).map_err(unreadable)?;
+                return Ok(without_result(apply_claim(state, index, term, claim)));
+            }
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes).map_err(unreadable)?;
-                if command.header.id == RequestId::default() {
-                    // It is from a forced start. No leader has logged it, so the last time is not its own.
-                    state.kv.stamps.clock.stop();
-                }
-
-                self.reporter.begin_conf(state, &command);
-                let applied = apply_conf(state, index, term, command);
-                if let Change::Conf(command) = &applied.change {
-                    let client = StampedClient::new(command.header.user.clone(), address);
-                    Description::of_members(&command.change).record(state, &client);
-                }
-                return Ok(Some(applied));
+                return Ok(Some(self.change_members(state, index, term, command, address)));
             }
             Payload::Command(bytes) => Command::decode_entry(bytes).map_err(unreadable)?,
         };
@@ -304,6 +304,28 @@ impl Applier {
         Ok(Some(applied))
     }
 
+    fn change_members(
+        &mut self,
+        state: &mut State,
+        index: LogIndex,
+        term: Term,
+        command: ConfCommand,
+        address: Option<ClientAddress>,
+    ) -> Applied {
+        if command.header.id == RequestId::default() {
+            // It is from a forced start. No leader has logged it, so the last time is not its own.
+            state.kv.stamps.clock.stop();
+        }
+
+        self.reporter.begin_conf(state, &command);
+        let applied = apply_conf(state, index, term, command);
+        if let Change::Conf(command) = &applied.change {
+            let client = StampedClient::new(command.header.user.clone(), address);
+            Description::of_members(&command.change).record(state, &client);
+        }
+        applied
+    }
+
     /// The author of an action that `is_long`. Also describes the lease that it ends.
     #[inline(always)]
     fn author_of(
@@ -347,9 +369,13 @@ impl Run {
 fn open_envelope(state: &mut State, payload: &mut Payload) -> Result<Option<ClientAddress>, DecodeError> {
     let next_revision = state.kv.current().next();
     let clock = &mut state.kv.stamps.clock;
-    let (Payload::Command(bytes) | Payload::Conf(bytes)) = payload else {
-        clock.stop();
-        return Ok(None);
+    let bytes = match payload {
+        Payload::Command(bytes) | Payload::Conf(bytes) => bytes,
+        Payload::Claim(_) => return Ok(None),
+        Payload::Empty => {
+            clock.stop();
+            return Ok(None);
+        }
     };
 
     let Envelope { address, time } = Envelope::take(bytes)?;
@@ -357,6 +383,22 @@ fn open_envelope(state: &mut State, payload: &mut Payload) -> Result<Option<Clie
         clock.advance(time, next_revision);
     }
     Ok(address)
+}
+
+fn apply_claim(state: &mut State, index: LogIndex, term: Term, claim: Claim) -> Change {
+    // The first claim of a cluster comes in the middle of a term, and so may that of a forced start.
+    let starts_term = claim.cause == lineage::ClaimCause::Election && term > state.applied_term;
+    if starts_term {
+        state.kv.stamps.clock.stop();
+    }
+
+    if state.begin_leadership(index, term, claim) {
+        Change::RevisionsSkipped
+    } else if starts_term {
+        Change::TermStarted
+    } else {
+        Change::None
+    }
 }
 
 /// Whether an action of an entry in `term` may change keys, and so may take several turns.
@@ -444,125 +486,6 @@ fn check_permission(state: &State, header: &CommandHeader, action: &Action) -> R
     let check = |auth| permit::check_action(auth, &state.leases, principal, action);
     let Err(status) = check(&state.auth) else { return Ok(()) };
     state.auth.widened(&header.user).as_ref().map_or(Err(status), check)
-}
-
-/// Applies an action that takes a single step.
-fn apply_small(
-    state: &mut State,
-    index: LogIndex,
-    action: Action,
-    client: &StampedClient,
-) -> (Result<Response, Status>, Change) {
-    let header = Default::default();
-    match action {
-        Action::Compact { revision } => match apply_compact(state, revision) {
-            Ok(change) => (Ok(Response::Compact { header }), change),
-            Err(status) => (Err(status), Change::None),
-        },
-        Action::LeaseGrant { id, ttl } => match state.leases.grant(id, ttl, index) {
-            Ok(()) => {
-                // A log from before stamps must lead to the state that it has always had.
-                if state.kv.stamps.clock.running_ms().is_some() {
-                    state.leases.set_holder(id, client);
-                }
-                (Ok(Response::LeaseGrant { header, id, ttl }), Change::Granted { id, ttl })
-            }
-            Err(status) => (Err(status), Change::None),
-        },
-        Action::LeaseRevoke { .. } | Action::LeaseExpire { .. } => (Err(Status::LeaseNotFound), Change::None),
-        Action::Alarm { activate, member, alarm } => {
-            let changes = match (activate, alarm) {
-                (_, Alarm::None) => false,
-                (true, alarm) => state.alarms.insert((member, alarm)),
-                (false, alarm) => state.alarms.remove(&(member, alarm)),
-            };
-            // Raising an existing alarm again returns it, too.
-            let is_returned = changes || (activate && alarm != Alarm::None);
-            let alarms = is_returned.then_some((member, alarm)).into_iter().collect();
-            let change =
-                if changes { Change::Alarm { member, alarm, is_raised: activate } } else { Change::None };
-            (Ok(Response::AlarmList { header, alarms }), change)
-        }
-        Action::Publish { member, name, client_urls } => {
-            state.members.publish(member, name, client_urls);
-            (Ok(Response::MemberList { header, members: Vec::new() }), Change::Published { member })
-        }
-        Action::StateVersionSet { version } => {
-            let is_raised = version > state.version;
-            state.version = state.version.max(version);
-            let change = if is_raised { Change::Version(version) } else { Change::None };
-            (Ok(Response::MemberList { header, members: Vec::new() }), change)
-        }
-        Action::ClusterVersionSet { version } => {
-            state.versions.cluster = version;
-            (Ok(Response::Downgrade { header, version }), Change::Versions)
-        }
-        Action::DowngradeSet { target } => apply_downgrade(state, target),
-        Action::Auth(change) => apply_auth(state, change, client),
-        Action::Authenticate { user, token_prefix } => {
-            let token = Secret([&token_prefix.0[..], format!(".{index}").as_bytes()].concat().into());
-            let answer = AuthResponse::Token { token: token.clone(), auth_revision: state.auth.revision() };
-            (Ok(Response::Auth { header, answer }), Change::Auth(AuthEvent::Login { user, token }))
-        }
-        Action::LeaseCheckpoint { .. } => unreachable!("it has no result"),
-        Action::Put(_) | Action::DeleteRange(_) | Action::Txn(_) => {
-            unreachable!("these may take several turns")
-        }
-    }
-}
-
-fn apply_auth(
-    state: &mut State,
-    change: AuthChange,
-    client: &StampedClient,
-) -> (Result<Response, Status>, Change) {
-    let description = Description::of_auth(&change);
-    match state.auth.apply(change) {
-        Ok(event) => {
-            description.record(state, client);
-            let response = Response::Auth { header: Default::default(), answer: AuthResponse::Done };
-            (Ok(response), Change::Auth(event))
-        }
-        Err(status) => (Err(status), Change::None),
-    }
-}
-
-/// Records the remaining time of leases. Ignores leases that were removed or granted again.
-fn apply_checkpoint(state: &mut State, is_of_this_term: bool, mut items: Vec<LeaseCheckpoint>) -> Change {
-    if !is_of_this_term {
-        return Change::None;
-    }
-    items.retain(|item| state.leases.granted(item.id) == Some(item.granted));
-    for item in &items {
-        state.leases.checkpoint(item.id, item.left_s);
-    }
-    Change::Checkpointed { items }
-}
-
-/// Starts or cancels a downgrade. As in etcd, canceling succeeds even if there is no downgrade.
-fn apply_downgrade(state: &mut State, target: Option<ClusterVersion>) -> (Result<Response, Status>, Change) {
-    if let Some(target) = target
-        && let Err(status) = state.versions.check_downgrade(target)
-    {
-        return (Err(status), Change::None);
-    }
-    let change = if state.versions.downgrade == target { Change::None } else { Change::Versions };
-    state.versions.downgrade = target;
-    (Ok(Response::Downgrade { header: Default::default(), version: state.versions.cluster }), change)
-}
-
-/// Compacts the history. As in etcd, a future revision is reported before a compacted one.
-fn apply_compact(state: &mut State, revision: i64) -> Result<Change, Status> {
-    if revision > state.kv.revision() {
-        return Err(Status::FutureRev);
-    }
-    if revision <= state.kv.compact_revision() {
-        return Err(Status::Compacted);
-    }
-    let before = state.kv.compact_revision();
-    let is_clean = state.kv.is_compacted_at(before);
-    state.kv.compact(revision);
-    Ok(Change::Compacted { revision, before, is_clean })
 }
 
 /// Applies a membership change. A refused or repeated one has no effect, neither on the state nor on Raft.

@@ -12,9 +12,10 @@
 use std::ops::ControlFlow;
 
 use crate::auth::Auth;
-use crate::base::{Key, KeyRange, LeaseId, LogIndex, Revision, Term};
+use crate::base::{Key, KeyRange, LeaseId, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::LeaseRecord;
+use crate::lineage::{Claim, ClaimCause, LeadershipId, Numbering};
 use crate::members::Member;
 use crate::mvcc::{Mvcc, Record, RecordRef};
 pub use crate::request::{Backup, HistoryChunk, HistoryRequest};
@@ -184,6 +185,17 @@ impl Restore {
         if !state.follows_etcd() {
             state.seen.admit(HistoryId::default().next(state.hash()));
         }
+        state
+    }
+
+    /// Like `finish`, for a cluster whose members all run this release. Its lineage begins with the restore.
+    pub fn found_cluster(self, numbering: Numbering) -> State {
+        let mut state = self.finish();
+        // Each member is restored by itself, and must get the same id.
+        let id = LeadershipId::derive(&[state.seen.epoch(HistoryId::FOUNDER), numbering as u64]);
+
+        let claim = Claim { id, cause: ClaimCause::Restore(numbering), leader: MemberId(0), unix_ms: 0 };
+        state.begin_leadership(state.applied, state.applied_term, claim);
         state
     }
 

@@ -178,13 +178,6 @@ impl Command {
         }
     }
 
-    /// The id in an entry that is a command of Holdfast. The rest is not read.
-    pub(crate) fn decode_id(bytes: &Bytes) -> Option<RequestId> {
-        let d = &mut Decoder(Envelope::content(bytes.clone()).ok()?);
-        d.u8().ok().filter(|format| *format == FORMAT)?;
-        d.u8().and_then(|_kind| decode_header(d)).ok().map(|header| header.id)
-    }
-
     /// Decodes an entry only if it is of a kind with which a run or a history begins.
     pub(crate) fn decode_beginning(bytes: &Bytes) -> Option<Command> {
         let is_of_kind = matches!(kind_of(bytes), Some(kind::PUBLISH | kind::STATE_VERSION_SET));

@@ -19,8 +19,9 @@ use std::fmt;
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::ledger::{DoubtCause, Sighting};
+use crate::lineage::Lineage;
 use crate::raft::Position;
-use crate::seen::{HistoryId, RequestId};
+use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
 
 /// What a member tells another one.
@@ -53,13 +54,15 @@ pub struct Introduction {
     /// If it has begun its history by force: the last entry that it has taken over from the one before.
     pub(crate) fork: Option<Position>,
     pub(crate) of_receiver: Recollection,
-    /// These two describe its log: see `trust::log_comparison`.
-    pub(crate) samples: Vec<(Position, RequestId)>,
-    pub(crate) fingerprints: Vec<(Position, u64)>,
     /// The first runs of the members that it has seen.
     pub(crate) first_runs: Vec<(MemberId, u64)>,
     /// `None`: the sender runs 0.1.0.
     pub(crate) exchange: Option<Exchange>,
+    /// The leaderships of its log, from the entry `committed` on.
+    pub(crate) lineage: Lineage,
+    /// The last time in its log, and when the cluster of its last forced start has begun. 0: unknown.
+    pub(crate) logged_ms: i64,
+    pub(crate) forced_at_ms: i64,
 }
 
 /// The place of an introduction among the others: see `trust::hearings`.
@@ -96,6 +99,8 @@ pub(crate) struct Recollection {
     pub diverged_run: u64,
     /// The run of the other that has to stop because a second one is alive, or 0.
     pub duplicate_run: u64,
+    /// The run of the other that has to stop because a majority has other keys, or 0.
+    pub differing_run: u64,
 }
 
 /// Why two members must not exchange messages.
@@ -202,7 +207,13 @@ impl Introduction {
     pub(crate) fn shares_a_run_with(&self, other: &Introduction) -> bool {
         let began_otherwise = self.runs.began_otherwise(other.of_receiver.sighting)
             || other.runs.began_otherwise(self.of_receiver.sighting);
-        !began_otherwise && !self.known_runs(other.from).is_disjoint(&other.known_runs(self.from))
+        let shares_a_leader = || {
+            self.lineage
+                .iter()
+                .any(|leadership| other.lineage.elected_in(leadership.term) == Some(leadership.claim.id))
+        };
+        let shares_a_run = !self.known_runs(other.from).is_disjoint(&other.known_runs(self.from));
+        !began_otherwise && (shares_a_run || shares_a_leader())
     }
 
     /// All runs that this introduction to `receiver` names, each with its member.
@@ -211,9 +222,8 @@ impl Introduction {
         let own = self.runs.epochs.iter().copied().chain([self.runs.first, self.runs.published]);
         let own = own.map(|run| (self.from, run));
         let of_receiver = [published, sighting.first_run, sighting.run].map(|run| (receiver, run));
-        let sampled = self.samples.iter().map(|(_, request)| (request.member, request.epoch));
 
-        let all = own.chain(of_receiver).chain(sampled).chain(self.first_runs.iter().copied());
+        let all = own.chain(of_receiver).chain(self.first_runs.iter().copied());
         all.filter(|(member, run)| *member != HistoryId::FOUNDER && *run != 0).collect()
     }
 

@@ -3,7 +3,7 @@
 //! The file is replaced as a whole. An older version of it is still true, and only knows less.
 //!
 //! Shape (`codec`): `magic u64 | len u32 | crc u32`, and then `len` bytes with the fields of [`Ledger`]. The
-//! last two are omitted if they are empty, and earlier releases ignore them.
+//! last three are omitted if they are empty, and earlier releases ignore them.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +35,8 @@ pub struct Ledger {
     pub(crate) skip: Skip,
     /// If this member has forced a new cluster: the last entry that it has taken over from the old one.
     pub(crate) fork: Option<Position>,
+    /// Whether the last run has had `--force-new-cluster`.
+    pub(crate) has_force_flag: bool,
 }
 
 /// The frames that an older copy has left out when it counts for the others.
@@ -76,6 +78,8 @@ pub enum DoubtCause {
     DamagedAppend,
     /// Its cluster has gone on with another directory of this member.
     Outdated,
+    /// A majority has other keys at the same revision.
+    DifferentData,
 }
 
 /// How far a member has written its log. The default stands for a member that was never seen.
@@ -132,11 +136,12 @@ impl Ledger {
         for (member, sighting) in &self.sightings {
             sighting.encode(e.u64(member.0));
         }
-        if self.skip != Skip::default() || self.fork.is_some() {
+        if self.skip != Skip::default() || self.fork.is_some() || self.has_force_flag {
             e.u64(self.skip.since.0).u64(self.skip.frames);
         }
-        if let Some(fork) = self.fork {
-            e.u64(fork.term.0).u64(fork.index.0);
+        if self.fork.is_some() || self.has_force_flag {
+            let fork = self.fork.unwrap_or_default();
+            e.u64(fork.term.0).u64(fork.index.0).bool(self.has_force_flag);
         }
 
         let mut file = BytesMut::new();
@@ -163,8 +168,10 @@ impl Ledger {
             ledger.skip = Skip { since: Lsn(d.u64()?), frames: d.u64()?.min(Skip::FRAMES_MAX) };
         }
         if !d.0.is_empty() {
-            ledger.fork = Some(Position { term: Term(d.u64()?), index: LogIndex(d.u64()?) });
+            let fork = Position { term: Term(d.u64()?), index: LogIndex(d.u64()?) };
+            ledger.fork = Some(fork).filter(|fork| fork.index > LogIndex(0));
         }
+        ledger.has_force_flag = !d.0.is_empty() && d.bool()?;
         Ok(ledger)
     }
 }
@@ -206,7 +213,7 @@ impl Skip {
 impl Doubt {
     /// False if the others refuse the member whatever its operator accepts.
     pub fn may_be_accepted(&self) -> bool {
-        self.cause != DoubtCause::Outdated
+        self.cause < DoubtCause::Outdated
     }
 }
 
@@ -220,10 +227,11 @@ impl DoubtCause {
             Some(DoubtCause::DamagedAppend) => 4,
             Some(DoubtCause::Outdated) => 5,
             Some(DoubtCause::MissingCommit) => 6,
+            Some(DoubtCause::DifferentData) => 7,
         });
     }
 
-    /// A cause that only a later release knows counts as the most serious one.
+    /// A cause that only a later release knows counts as one that cannot be accepted.
     pub(crate) fn decode(d: &mut Decoder) -> Result<Option<DoubtCause>, DecodeError> {
         Ok(match d.u8()? {
             0 => None,
@@ -232,6 +240,7 @@ impl DoubtCause {
             3 => Some(DoubtCause::OlderLog),
             4 => Some(DoubtCause::DamagedAppend),
             6 => Some(DoubtCause::MissingCommit),
+            7 => Some(DoubtCause::DifferentData),
             _ => Some(DoubtCause::Outdated),
         })
     }

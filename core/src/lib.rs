@@ -109,6 +109,7 @@ pub mod internal {
     pub mod etcd_peer;
     pub mod holdings;
     pub mod lease;
+    pub mod lineage;
     pub mod members;
     pub mod memory;
     pub mod mvcc;

@@ -142,6 +142,34 @@ impl Mvcc {
         self.compaction.revision()
     }
 
+    /// Continues at a later revision. Those in between never exist here, since a lost cluster may have used them.
+    pub(crate) fn skip_to(&mut self, revision: Revision) {
+        assert!(self.open.is_none(), "revisions are skipped between two entries");
+        assert!(revision >= self.revision, "revisions never fall");
+        self.revision = revision;
+        self.stamps.clock.miss_revision();
+    }
+
+    /// If this revision was skipped: the first later one that was not. Every other one has a change, or precedes one.
+    /// So the caller must know that the changes from this revision on have not been removed.
+    pub(crate) fn end_of_skip(&self, revision: Revision) -> Option<Revision> {
+        if revision <= Revision(1) || revision >= self.revision {
+            return None;
+        }
+
+        let next_change = self.history(revision.0, 0).next();
+        let end = next_change.map_or(self.revision, |record| record.revision().previous());
+        (revision < end).then_some(end)
+    }
+
+    /// The revision that a compacted watch is told. Its client reads the keys there and watches from the next one, so
+    /// neither may have been skipped.
+    pub(crate) fn revision_to_resume_at(&self) -> Revision {
+        self.end_of_skip(self.compacted().next())
+            .or(self.end_of_skip(self.compacted()))
+            .unwrap_or(self.compacted())
+    }
+
     /// Opens the main revision `revision() + 1`.
     pub fn begin(&mut self) {
         assert!(self.open.is_none(), "one revision is open at a time");

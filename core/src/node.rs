@@ -40,6 +40,7 @@ mod decoding;
 mod disk_race;
 mod etcd_move;
 mod figures;
+mod forced_start;
 mod holdings;
 mod incoming;
 mod integrity;
@@ -116,6 +117,7 @@ impl Node {
         self.work = TurnWork::default();
         self.divide_memory(now);
         self.requests.proposals.begin_turn(now, &self.machine.state, inputs);
+        self.consensus.set_wall_clock(self.requests.proposals.stamper.wall_ms().unwrap_or(0));
         self.requests.proposals.follow_shortened_log(self.consensus.last_index());
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
@@ -155,6 +157,7 @@ impl Node {
             // 11. Write a checkpoint, of this member's state or of one that a leader sends. It may replace a damaged
             //     log.
             self.repair_log(turn);
+            self.review_snapshot(turn);
             let is_whole = self.view().is_state_whole();
             self.checkpoint.step(turn, &self.config, &self.machine.state, &mut self.consensus, is_whole);
             work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
@@ -311,7 +314,7 @@ impl Node {
         self.cluster.tick(turn, view.consensus, &view.state.members);
         let may_report = self.cluster.is_ping_tick();
         self.cluster.versions.tick(turn, view, &mut self.requests.proposals, may_report);
-        self.integrity.tick(turn, view, &self.cluster, &mut self.requests);
+        self.integrity.tick(turn, view, &self.cluster, &mut self.trust, &mut self.requests);
         if let Some(compactor) = &mut self.auto_compactor {
             compactor.tick(turn, view, &mut self.requests.proposals);
         }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::boundary::PastSize;
 use crate::encoded;
+use crate::ledger::Ledger;
 use crate::quotas::QuotaRules;
 use crate::sizes::Sizes;
 
@@ -82,6 +83,17 @@ pub struct Options {
     /// other voter, the member waits this long before it leads. It is rounded up to whole ticks. Default: a second.
     pub objection_wait_ns: u64,
 
+    /// With `keeps_ledger`: the members compare their keys in the background, and one that differs from a majority
+    /// stops. The periodic [`IntegrityChecks`](crate::IntegrityChecks) of etcd take its place if they are set.
+    /// Default: true.
+    pub compares_data: bool,
+
+    /// With `keeps_ledger`: the settings have `--force-new-cluster`, also if there is no data to force.
+    pub has_force_flag: bool,
+
+    /// A forced start continues with the next revision, instead of skipping those that the others may have used.
+    pub keeps_revisions: bool,
+
     /// The node returns [`LeaseEnded`](crate::boundary::Note::LeaseEnded). Default: true.
     pub reports_ended_leases: bool,
 
@@ -115,6 +127,7 @@ impl Default for Options {
             orders_elections: true,
             keeps_ledger: true,
             objection_wait_ns: 1_000_000_000,
+            compares_data: true,
             reports_ended_leases: true,
             reports_applied_entries: true,
             ..Options::minimal()
@@ -123,6 +136,13 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Whether [`Boot::ForceNewCluster`](crate::Boot::ForceNewCluster) has no effect, because the last run has had the
+    /// flag too. One that stays in the settings would otherwise drop the members that have joined since.
+    pub fn ignores_force(&self) -> bool {
+        let ledger = self.ledger.clone().and_then(|contents| Ledger::decode(contents).ok());
+        ledger.is_some_and(|ledger| ledger.has_force_flag)
+    }
+
     /// Turns every part off.
     pub fn minimal() -> Options {
         Options {
@@ -139,6 +159,9 @@ impl Options {
             ledger: None,
             accepted_loss: None,
             objection_wait_ns: 0,
+            compares_data: false,
+            has_force_flag: false,
+            keeps_revisions: false,
             reports_ended_leases: false,
             reports_applied_entries: false,
             testing: TestOptions::default(),

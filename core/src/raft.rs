@@ -13,12 +13,14 @@ mod convert;
 mod durability;
 mod figures;
 mod invariants;
+mod leaderships;
 mod messages;
 mod removal_notice;
 mod restraint;
 mod stall;
 mod storage;
 mod succession;
+mod tail;
 mod timeouts;
 mod timing;
 
@@ -26,11 +28,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType};
-use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
+use raft::{RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
 pub use self::check::MessageError;
 use crate::base::{LogIndex, Lsn, MemberId, Term, mix};
+use crate::lineage::{Leadership, Lineage};
 use crate::sizes::Sizes;
 use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};
 use changes::Changes;
@@ -119,8 +122,10 @@ pub struct Committed {
 /// The content of an entry.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// The first entry of a leader's term.
+    /// The first entry of a leader's term, until the cluster has a lineage.
     Empty,
+    /// The first entry of a leadership.
+    Claim(Bytes),
     Command(Bytes),
     Conf(Bytes),
 }
@@ -175,6 +180,9 @@ pub struct Consensus {
     /// The commit index at the last membership change. Members that were removed then may have acknowledged entries up
     /// to here.
     conf_committed: LogIndex,
+    lineage: Lineage,
+    /// The program's wall clock, or 0.
+    unix_ms: i64,
 }
 
 /// Progress of the installation of a snapshot.
@@ -196,9 +204,12 @@ enum Install {
 
 impl Consensus {
     /// Starts Raft with the contents of the log, and buffers the boot record, on which everything else waits.
-    pub fn open(config: RaftConfig, boot: RaftBoot, seed: u64) -> Consensus {
+    /// `lineage`: that of the state.
+    pub fn open(config: RaftConfig, boot: RaftBoot, mut lineage: Lineage, seed: u64) -> Consensus {
         let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
         let changes = Changes::of(&entries, hard.commit);
+        let begun = entries.iter().filter_map(|it| Leadership::begun_by(it.index, it.term, &it.data));
+        begun.for_each(|leadership| lineage.push(leadership));
         let (LogIndex(last_applied), Term(its_term)) = truncated;
         let mut storage = RaftStorage::new((last_applied, its_term), to_raft_hard(&hard), conf);
         let mut durability = DurabilityTracker::new(writer, frames, hard_at, life);
@@ -246,6 +257,8 @@ impl Consensus {
             removal_notice: RemovalNotice::default(),
             changes,
             conf_committed: LogIndex(0),
+            lineage,
+            unix_ms: 0,
         };
         consensus.redraw_election_timeout();
         consensus
@@ -257,38 +270,56 @@ impl Consensus {
             self.step_detached(from, &message);
             return Ok(());
         }
-        let Some(message) = self.admit(from, message)? else { return Ok(()) };
+        let Some(mut message) = self.admit(from, message)? else { return Ok(()) };
+        let offered = leaderships::begun_in(&message.entries);
         let is_untimely = self.needs_durable_log(&message)
             || self.is_outdated_rejection(&message)
             || self.exceeds_backlog(&message)
             || self.exceeds_stalled_disk(&message);
-        if !is_untimely {
-            self.step_in_order(message);
+        if is_untimely || !self.take_leadership(&mut message, &offered) {
+            return Ok(());
+        }
+
+        let has_entries = !message.entries.is_empty();
+        self.step_in_order(message);
+        if has_entries {
+            self.follow_append(offered);
         }
         Ok(())
     }
 
     /// A snapshot has been received completely and is on this member's disk. Returns true if raft-rs replaces the log
-    /// with it; then the state has to be replaced when `take_installed` returns it. `conf` is the configuration in the
-    /// received state. Errors: the announcement is invalid.
+    /// with it; then the state has to be replaced when `take_installed` returns it. `conf` and `lineage` are those of
+    /// the received state. Errors: the announcement is invalid.
     pub fn step_snapshot(
         &mut self,
         from: MemberId,
         announcement: Message,
         conf: &ConfState,
+        lineage: &Lineage,
     ) -> Result<bool, MessageError> {
         assert!(!self.is_installing(), "one snapshot at a time");
         if self.detached || self.is_absent() {
             return Ok(false);
         }
         check_announcement(&announcement, from.0, self.receiver(), conf)?;
+        let (index, term) = marker_of(announcement.get_snapshot());
+        if !self.is_continued_by(index, term, lineage) {
+            return Ok(false);
+        }
+
         self.step_checked(announcement);
-        Ok(self.raw.snap().is_some())
+        let replaces_log = self.raw.snap().is_some();
+        if replaces_log {
+            self.lineage.clone_from(lineage);
+        }
+        Ok(replaces_log)
     }
 
     fn step_checked(&mut self, message: Message) {
         // An error means a response from a member that has left the configuration. It is ignored.
         let _unknown_sender = self.raw.step(message);
+        self.claim_leadership();
         self.redraw_election_timeout();
     }
 
@@ -436,50 +467,6 @@ impl Consensus {
         let may_take =
             self.output.committed.len() < self.config.committed_max || !self.raw.raft.msgs.is_empty();
         may_take && !self.detached && self.raw.has_ready()
-    }
-
-    /// Entries up to `index` are applied. Removes them from memory, except for those that followers may need (`keep`).
-    /// `is_sending_to`: whether the transfer of a snapshot to a member has begun.
-    pub fn on_applied(
-        &mut self,
-        index: LogIndex,
-        term: Term,
-        keep: Keep,
-        is_sending_to: impl Fn(MemberId) -> bool,
-    ) {
-        if self.detached {
-            return;
-        }
-        self.raw.advance_apply_to(index.0);
-        let tail_bytes_max = if self.is_alone() { 0 } else { keep.tail_bytes_max };
-        self.raw.mut_store().on_applied(index.0, term.0);
-        if self.raw.store().exceeds(tail_bytes_max) {
-            let floor = self.needed_by_followers(is_sending_to).unwrap_or(u64::MAX);
-            self.raw.mut_store().truncate_to(index.0, tail_bytes_max, floor, keep.lag_bytes_max);
-        }
-    }
-
-    /// The last entry that all connected followers have, or will have with the snapshot being sent. Without later
-    /// entries they would need another snapshot, again and again during steady writes.
-    ///
-    /// A snapshot that has not begun does not count, because a delayed acknowledgement may still make it needless.
-    fn needed_by_followers(&self, is_sending_to: impl Fn(MemberId) -> bool) -> Option<u64> {
-        if !self.is_leader() {
-            return None;
-        }
-        let followers = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.config.id.0);
-        let connected =
-            followers.filter(|(id, progress)| progress.recent_active || self.counted_followers.contains(id));
-        connected
-            .map(|(id, progress)| match progress.state {
-                ProgressState::Snapshot
-                    if is_sending_to(MemberId(*id)) && !self.has_entries_for(MemberId(*id)) =>
-                {
-                    progress.matched.max(progress.pending_snapshot)
-                }
-                _ => progress.matched,
-            })
-            .min()
     }
 
     /// Applies a membership change that `drain` returned.

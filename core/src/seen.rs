@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::{MemberId, mix};
+use crate::base::MemberId;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::footprint::entry_bytes;
 
@@ -53,8 +53,6 @@ impl HistoryId {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedRequests {
     members: BTreeMap<MemberId, Window>,
-    /// Invariant: the exclusive or of the fingerprints of all windows.
-    fingerprint: u64,
     /// Invariant: the number of counters in all `Window::above`.
     above_count: usize,
 }
@@ -76,12 +74,9 @@ impl AppliedRequests {
     /// Records `id`. Returns false if it was applied before, or if a later run of the member has proposed something.
     pub fn admit(&mut self, id: RequestId) -> bool {
         let window = self.members.entry(id.member).or_default();
-        let before = window.fingerprint(id.member);
         self.above_count -= window.above.len();
         let is_new = window.admit(id);
         self.above_count += window.above.len();
-
-        self.fingerprint ^= before ^ window.fingerprint(id.member);
         is_new
     }
 
@@ -91,12 +86,6 @@ impl AppliedRequests {
             let has_counter = id.counter <= window.floor || window.above.contains(&id.counter);
             id.epoch < window.epoch || (id.epoch == window.epoch && has_counter)
         })
-    }
-
-    /// A hash of the newest run of each member, and of the number of its applied proposals.
-    /// Members compare it, so all releases must compute the same one.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        self.fingerprint
     }
 
     pub(crate) fn allocated_bytes(&self) -> u64 {
@@ -132,7 +121,6 @@ impl AppliedRequests {
             let floor = d.u64()?;
             let above = (0..d.list_len()?).map(|_| d.u64()).collect::<Result<_, _>>()?;
             let window = Window { epoch, floor, above };
-            applied.fingerprint ^= window.fingerprint(member);
             applied.above_count += window.above.len();
             applied.members.insert(member, window);
         }
@@ -160,12 +148,6 @@ impl Window {
             self.floor = self.above.pop_first().expect("the set is not empty");
         }
         true
-    }
-
-    /// That of an empty window is 0.
-    fn fingerprint(&self, member: MemberId) -> u64 {
-        let count = self.floor.wrapping_add(self.above.len() as u64);
-        if count == 0 { 0 } else { mix(mix(member.0 ^ self.epoch) ^ count) }
     }
 }
 

@@ -14,7 +14,9 @@ use crate::checkpoint::{CheckpointEncoder, CheckpointHeader, CheckpointStep};
 use crate::cluster_version::Versions;
 use crate::codec::{DecodeError, Decoder, Encoder, take, take_slice};
 use crate::command::{decode_alarm, decode_target, decode_version, encode_target, encode_version};
+use crate::encoded::bytes_of;
 use crate::lease::LeaseRecord;
+use crate::lineage::Lineage;
 use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
 use crate::peer::{decode_member, encode_member};
 use crate::seen::AppliedRequests;
@@ -43,6 +45,8 @@ mod kind {
     pub const HOLDERS: u8 = 9;
     /// A part of the stamps of revisions, in order.
     pub const STAMPS: u8 = 10;
+    /// Missing before the first claim of a leader.
+    pub const LINEAGE: u8 = 11;
 }
 
 const NO_META: DecodeError = DecodeError("a record before the meta record");
@@ -77,6 +81,9 @@ impl StateEncoder {
         let mut writer = CheckpointEncoder::begin(&header, &mut head);
         writer.record(kind::META, &encode_meta(state), &mut head);
         writer.record(kind::MEMBERS, &encode_members(state), &mut head);
+        if !state.lineage.is_empty() {
+            writer.record(kind::LINEAGE, &bytes_of(|e| state.lineage.encode(e)), &mut head);
+        }
         if !state.auth.is_fresh() {
             writer.record(kind::AUTH, &encode_auth(&state.auth), &mut head);
         }
@@ -317,6 +324,7 @@ impl StateDecoder {
         match (kind, &mut self.state) {
             (kind::META, state @ None) => *state = Some(decode_meta(&mut d, self.version_max)?),
             (kind::MEMBERS, Some(state)) => decode_members(&mut d, state)?,
+            (kind::LINEAGE, Some(state)) => state.lineage = Lineage::decode(&mut d)?,
             (kind::AUTH, Some(_)) if !self.keeps_data => return Ok(()),
             (kind::AUTH, Some(state)) => state.auth = decode_auth(&mut d)?,
             (kind::VERSIONS, Some(state)) => {
@@ -403,6 +411,9 @@ impl StateDecoder {
     /// Call this after the last record. The result attaches keys to leases in slices.
     pub fn attach(self, footer: &CheckpointHeader) -> Result<LeaseKeyLoader, DecodeError> {
         let mut state = self.state.ok_or(DecodeError("no meta record"))?;
+        if state.lineage.last().is_some_and(|last| last.index > footer.index) {
+            return Err(DecodeError("a leadership begins after the last entry"));
+        }
         state.applied = footer.index;
         state.applied_term = footer.term;
         Ok(LeaseKeyLoader::new(state))

@@ -11,6 +11,7 @@ use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
 use crate::footprint::entry_bytes;
 use crate::lease::{LEASE_RESERVE_BYTES, Leases};
+use crate::lineage::{self, Claim, ClaimCause, Leadership, Lineage};
 use crate::members::Members;
 use crate::memory::MemoryAccount;
 use crate::mvcc::{HashRun, Mvcc};
@@ -22,8 +23,8 @@ pub(crate) use hash::Fnv;
 /// version in its `..._SINCE` constant on.
 ///
 /// Version 1: a new cluster. 2: the log can raise the version. 3: cluster versions, downgrades, and requests for hashes
-/// between members. 4: the hashes of etcd, and commands from its log. 5: times and authors.
-pub const STATE_VERSION: u32 = 5;
+/// between members. 4: the hashes of etcd, and commands from its log. 5: times and authors. 6: the lineage.
+pub const STATE_VERSION: u32 = 6;
 
 /// The first state version in which clusters can be downgraded.
 pub const DOWNGRADES_SINCE: u32 = 3;
@@ -37,6 +38,9 @@ pub const ETCD_SINCE: u32 = 4;
 
 /// The first state version in which entries may have an envelope, and changes a stamp.
 pub const STAMPS_SINCE: u32 = 5;
+
+/// The first state version in which leaders log a claim.
+pub const LINEAGE_SINCE: u32 = 6;
 
 /// The version before the first entry.
 pub(crate) const FIRST_STATE_VERSION: u32 = 1;
@@ -57,6 +61,7 @@ pub struct State {
     pub auth: Auth,
     pub alarms: BTreeSet<(MemberId, Alarm)>,
     pub seen: AppliedRequests,
+    pub lineage: Lineage,
     /// The last completely applied entry.
     pub applied: LogIndex,
     /// The term of that entry.
@@ -77,6 +82,7 @@ impl State {
             auth: Auth::new(),
             alarms: BTreeSet::new(),
             seen: AppliedRequests::default(),
+            lineage: Lineage::default(),
             applied: LogIndex(0),
             applied_term: Term(0),
             version: FIRST_STATE_VERSION,
@@ -112,6 +118,7 @@ impl State {
         let history_bytes = store_bytes * history_per_mille / 1000;
         let metadata_bytes = self.auth.allocated_bytes()
             + self.seen.allocated_bytes()
+            + self.lineage.allocated_bytes()
             + self.kv.stamps.clock.allocated_bytes()
             + self.kv.stamps.administration.allocated_bytes()
             + self.alarms.len() as u64 * ALARM_BYTES;
@@ -125,6 +132,21 @@ impl State {
                 + METADATA_COPIES * (metadata_bytes + self.leases.holder_bytes()),
             ..MemoryAccount::default()
         }
+    }
+
+    /// Applies the first entry of a leadership. Returns whether that has skipped revisions.
+    pub(crate) fn begin_leadership(&mut self, index: LogIndex, term: Term, claim: Claim) -> bool {
+        let revision = self.kv.current();
+        let skips = claim.cause == ClaimCause::Election && self.lineage.awaits_skip();
+        if skips {
+            self.kv.skip_to(lineage::revision_after_skip(revision, claim.unix_ms));
+        }
+
+        // A restore or a forced start needs no agreement on the version.
+        self.version = self.version.max(LINEAGE_SINCE);
+        self.lineage.push(Leadership { claim, term, index, revision });
+        self.lineage.shorten(index);
+        skips
     }
 
     /// Frees the keys and the leases.

@@ -60,6 +60,8 @@ pub enum ConversionError {
     /// etcd would let it vote although it may have forgotten something.
     InDoubt,
     NotJoined(MemberId),
+    /// No entry of etcd can skip revisions.
+    NotServed,
 }
 
 impl Conversion {
@@ -85,6 +87,9 @@ impl Conversion {
         if state.members.get(member_id).is_none() {
             return Err(ConversionError::NotJoined(member_id));
         }
+        if state.lineage.awaits_skip() {
+            return Err(ConversionError::NotServed);
+        }
         Ok(Conversion { identity, hard, state, entries })
     }
 
@@ -108,6 +113,7 @@ impl Conversion {
 
         let outcome = match (change, result) {
             (Change::TermStarted, _) => Outcome::Empty,
+            (Change::RevisionsSkipped, _) => return Err(ConversionError::NotServed),
             (Change::Conf(command), _) => Outcome::Members(command.change),
             (change, Some(Ok(response))) => {
                 let (command, _) = Command::decode_entry(bytes).expect("it was just applied");
@@ -194,6 +200,9 @@ impl fmt::Display for ConversionError {
                 write!(f, "log entry {index} cannot be applied: {why}")
             }
             ConversionError::InDoubt => write!(f, "the member may have lost writes that it has acknowledged"),
+            ConversionError::NotServed => {
+                write!(f, "the member has not served since its restore or forced start; start it once")
+            }
             ConversionError::NotJoined(id) => {
                 write!(f, "member {id:x} has not received its cluster's data yet")
             }

@@ -4,7 +4,9 @@
 //! introductions of the others. It changes nothing outside of itself: a review returns a `Verdict`, and what Raft must
 //! not do.
 //!
-//! - Members with different histories or logs (`log_comparison`) refuse each other, and the odd one stops (`refusals`).
+//! - Members with different histories or lineages refuse each other, and the odd one stops (`refusals`).
+//! - Members that return after a forced start give way, unless their cluster has gone on (`forced_out`).
+//! - A member whose keys differ from those of a majority stops for good.
 //! - A member that may have lost the end of its log, or is an older copy, recovers from the others (`doubt`).
 //! - A member that knows no other voter first waits for objections (`lone_start`).
 //! - Of two processes with one id, one stops (`processes`).
@@ -13,10 +15,10 @@
 //! - A member that waits names the cheapest step that would end the wait (`way_out`).
 
 mod doubt;
+mod forced_out;
 mod hearings;
 mod introducing;
 mod ledger_file;
-mod log_comparison;
 mod lone_start;
 mod origin;
 mod processes;
@@ -42,7 +44,6 @@ use crate::wal::seal::Tail;
 use doubt::Recovery;
 use hearings::Hearings;
 use ledger_file::LedgerFile;
-use log_comparison::Fingerprints;
 pub use lone_start::MajorityRuns;
 pub(crate) use origin::Origin;
 use processes::Processes;
@@ -82,7 +83,8 @@ pub(crate) struct Trust {
     last_request: Position,
     /// The first leader of this run, if the cluster has started again with its data.
     newest: Option<Named>,
-    fingerprints: Fingerprints,
+    /// The runs whose keys differ from those of a majority, by their members.
+    differing_runs: BTreeMap<MemberId, u64>,
     /// Invariant: it does not change after `Stop`.
     verdict: Verdict,
 }
@@ -96,6 +98,7 @@ pub(crate) struct Settings {
     pub run: u64,
     pub heartbeat_ns: u64,
     pub election_ticks: u64,
+    pub has_force_flag: bool,
 }
 
 /// All that trust can see of the running member.
@@ -127,9 +130,6 @@ struct Peer {
 
 impl Trust {
     pub fn new(settings: Settings, origin: Origin, state: &State) -> Trust {
-        let mut fingerprints = Fingerprints::default();
-        fingerprints.record(state);
-
         Trust {
             served_run: origin.published_run(state, settings.id),
             last_request: origin.last_request,
@@ -149,7 +149,7 @@ impl Trust {
             hearings: Hearings::default(),
             first_revision: None,
             newest: None,
-            fingerprints,
+            differing_runs: BTreeMap::new(),
             verdict: Verdict::default(),
         }
     }
@@ -198,12 +198,20 @@ impl Trust {
         self.has_news = true;
     }
 
-    /// An entry or a snapshot has been applied completely.
+    /// A request or a snapshot has been applied completely.
     pub fn on_applied(&mut self, state: &State) {
-        if self.fingerprints.record(state) {
-            self.last_request =
-                self.last_request.max(Position { term: state.applied_term, index: state.applied });
+        self.last_request =
+            self.last_request.max(Position { term: state.applied_term, index: state.applied });
+    }
+
+    /// A majority has other keys than this member or another one. Its introductions tell that one.
+    pub fn on_outvoted(&mut self, member: MemberId) {
+        if member == self.settings.id {
+            self.begin_doubt(DoubtCause::DifferentData);
+        } else if let Some(peer) = self.peers.get(&member) {
+            self.differing_runs.insert(member, peer.latest.runs.current());
         }
+        self.has_news = true;
     }
 
     pub fn tick(&mut self, has_leader: bool) {
@@ -235,7 +243,12 @@ impl Trust {
         let members = &own.state.members;
         self.peers.retain(|member, _| !members.is_removed(*member));
         self.ledger.current.sightings.retain(|member, _| !members.is_removed(*member));
+        self.differing_runs.retain(|member, _| !members.is_removed(*member));
         self.review_refusals(own);
+        // If a crash undoes a forced start, the flag has to act again.
+        if own.consensus.is_booted() {
+            self.ledger.current.has_force_flag = self.settings.has_force_flag;
+        }
 
         let mut review = Review { restraint: Restraint::ABSENT, effects: Vec::new() };
         if !self.is_stopping() {
@@ -249,6 +262,9 @@ impl Trust {
 
     /// The first rule that fits applies. The member is absent from Raft unless its recovery says otherwise.
     fn decide(&mut self, own: Own<'_>, connected: &[MemberId], review: &mut Review) -> Verdict {
+        if self.ledger.current.cause() == Some(DoubtCause::DifferentData) {
+            return Verdict::Stop(self.stop_for_good(DoubtCause::DifferentData, Reason::DifferentData));
+        }
         if let Some(grounds) = self.grounds_of_duplicate(own) {
             return Verdict::Stop(grounds);
         }
@@ -274,6 +290,13 @@ impl Trust {
                 None => Verdict::Serve { newest: self.newest.clone() },
             },
         }
+    }
+
+    /// The next run may meet only members that know less, or none. So the ledger keeps the reason.
+    fn stop_for_good(&mut self, cause: DoubtCause, reason: Reason) -> Grounds {
+        self.begin_doubt(cause);
+        self.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation = reason.to_string());
+        Grounds::new(reason, Remedy::Replace)
     }
 
     pub fn verdict(&self) -> &Verdict {
@@ -310,6 +333,11 @@ impl Trust {
     /// The other members that run, but do not count because they are in doubt.
     pub fn members_in_doubt(&self) -> impl Iterator<Item = MemberId> {
         self.present().filter(|other| other.doubt.is_some()).map(|other| other.from)
+    }
+
+    /// Whether this member has accepted that one, which still runs.
+    pub fn is_present(&self, member: MemberId) -> bool {
+        self.present().any(|other| other.from == member)
     }
 
     /// The epoch of this run in the member's own log.

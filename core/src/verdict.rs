@@ -60,6 +60,8 @@ pub enum Reason {
     Removed,
     /// The witness knows another process with the id of this member, which has the better claim.
     Duplicate { witness: Named },
+    /// A majority has other keys at the same revision.
+    DifferentData,
 }
 
 /// What a member in doubt waits for.
@@ -136,11 +138,11 @@ impl Verdict {
         }
     }
 
-    /// Whether the member has stopped with data that only lags behind its own cluster. Its host may then ask for its
-    /// removal. Data of another history may be the only right one, so it needs an operator.
+    /// Whether the member has stopped with data that lags behind its own cluster, or is damaged. Its host may then
+    /// ask for its removal. Data of another history may be the only right one, so it needs an operator.
     pub fn allows_replacement(&self) -> bool {
         let Verdict::Stop(Grounds { reason, .. }) = self else { return false };
-        matches!(reason, Reason::LaterRun { .. } | Reason::LostEntries { .. })
+        matches!(reason, Reason::LaterRun { .. } | Reason::LostEntries { .. } | Reason::DifferentData)
     }
 }
 

@@ -87,6 +87,22 @@ groups:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has found damage in its log since it started.'
           runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
 
+      - alert: HoldfastSplitBrain
+        expr: holdfast_split_brain_members > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has met a second cluster. Both accept writes.'
+          runbook: docs/operate/split-brain.md#1-notice-the-split
+
+      - alert: HoldfastDataDisputed
+        expr: holdfast_data_disputed > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has other keys than another one, and serves none.'
+          runbook: docs/operate/troubleshooting.md#data-differs-between-members
+
       - alert: HoldfastMemberInDoubt
         expr: holdfast_disk_in_doubt > 0
         for: 2m

@@ -71,6 +71,8 @@ tests:
       - { series: 'holdfast_disk_stalled{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'holdfast_disk_damaged_checkpoints_total{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'holdfast_disk_in_doubt{job="etcd", instance="a:2379"}', values: '1+0x60' }
+      - { series: 'holdfast_split_brain_members{job="etcd", instance="a:2379"}', values: '2+0x60' }
+      - { series: 'holdfast_data_disputed{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'holdfast_disk_damaged_logs_total{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="1"}', values: '0+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="2"}', values: '0+60x60' }
@@ -146,6 +148,20 @@ tests:
             exp_annotations:
               summary: 'Member a:2379 of etcd has found damage in its log since it started.'
               runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
+      - alertname: HoldfastSplitBrain
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'Member a:2379 of etcd has met a second cluster. Both accept writes.'
+              runbook: docs/operate/split-brain.md#1-notice-the-split
+      - alertname: HoldfastDataDisputed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'Member a:2379 of etcd has other keys than another one, and serves none.'
+              runbook: docs/operate/troubleshooting.md#data-differs-between-members
       - alertname: HoldfastMemberInDoubt
         eval_time: 3m
         exp_alerts:

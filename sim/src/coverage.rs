@@ -88,7 +88,7 @@ impl Coverage {
         }
         for entry in &history.log {
             match entry.payload.clone() {
-                Payload::Empty => {}
+                Payload::Empty | Payload::Claim(_) => {}
                 Payload::Conf(bytes) => {
                     let Ok(ConfCommand { change, .. }) = ConfCommand::decode(bytes) else { continue };
                     self.insert(&change);

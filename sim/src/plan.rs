@@ -309,10 +309,12 @@ impl Plan {
         plan
     }
 
-    /// Like `draw_sized`, without what the black-box checker has no model of: users, and automatic compactions.
+    /// Like `draw_sized`, without what the black-box checker has no model of: users, automatic compactions, and
+    /// skipped revisions.
     pub fn draw_for_blackbox(seed: u64, profile: Profile, size: usize) -> Plan {
         let mut plan = Plan { auth: None, greed: None, ..Plan::draw_sized(seed, profile, size) };
         plan.settings.auto_compaction = None;
+        plan.operators.keeps_revisions = true;
         plan.all_members_mut().for_each(|member| member.free_space_ns = None);
         plan
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_core::base::{LogIndex, Term};
 use holdfast_core::internal::apply::Applier;
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::raft::Committed;
 use holdfast_core::internal::state::{STATE_VERSION, State};
 
@@ -35,9 +36,10 @@ pub fn check_digests(history: &History, seed: u64) -> Result<u64, Violation> {
     while applier.is_busy() || !queue.is_empty() {
         let mut work = rng.log_between(1, 1000) as u32;
         let before = state.applied;
-        if let ModelCommand::Restore(members) = &history.log[before.0 as usize].command {
+        if let ModelCommand::Restore { members, skips_revisions } = &history.log[before.0 as usize].command {
             queue.pop_front();
-            state = restored(&state, members.clone());
+            let numbering = if *skips_revisions { Numbering::Skips } else { Numbering::Continues };
+            state = restored(&state, members.clone(), numbering);
             applier = Applier::new(STATE_VERSION);
         } else if let Err(error) = applier.step(&mut state, &mut queue, &mut work) {
             let what = format!("entry {} cannot be applied again: {}", error.index, error.why);

@@ -123,6 +123,12 @@ fn empty_member_recovers_beside_a_witness_that_restarts() {
 }
 
 #[test]
+fn leadership_is_forgotten_if_one_append_overwrites_and_commits_its_place() {
+    let (result, _) = run_plan(draw(0x00fc_f7aa_fa25_401f, Profile::StaleReads, Some(3)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn late_introduction_of_an_ended_run_stops_no_member() {
     let outvoted = draw(0xccda_5371_c154_39b9, Profile::Membership, Some(1));
     let taken_for_a_copy = draw(0x1518_da88_3950_41bf, Profile::StaleReads, Some(5));

@@ -44,7 +44,7 @@ fn earlier_time_is_restored_with_its_leases_and_users() {
     site.ctl("--user=root:secret auth disable");
     assert_eq!(site.ctl("get --from-key a"), "last\nwrite\n");
     assert_eq!(site.ctl("lease list"), "found 0 leases\n");
-    assert!(site.revision() >= used + 1_000_000_000);
+    assert!(site.revision() > used);
 }
 
 #[test]

@@ -24,6 +24,9 @@ use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, http_
 use holdfast_tests::wait::{CTL_TIMEOUTS, block_until};
 use tempfile::TempDir;
 
+/// With this flag, a restored member responds like the one that was saved.
+const KEEP: &[&str] = &["--keep-revisions"];
+
 /// Result of a command: standard output, standard error and exit code.
 #[derive(Debug, PartialEq, Eq)]
 struct CommandOutput {
@@ -206,7 +209,7 @@ fn restored_data_equals_the_saved_and_survives_sigkill() {
     let server = Server::start(Program::holdfast(), bench.path(), &[]);
     bench.fill(&server);
     bench.run_holdfastctl(&server, "snapshot save s.db");
-    let mut restored = bench.restore(&bench.utl, "s.db", Program::holdfast(), &[]);
+    let mut restored = bench.restore(&bench.utl, "s.db", Program::holdfast(), KEEP);
     restored.spawn();
     restored.wait_ready();
     assert_eq!(bench.view(&restored), bench.view(&server));
@@ -237,7 +240,7 @@ fn running_member_replaces_its_only_checkpoint_when_a_bit_flips() {
     let server = Server::start(Program::holdfast(), bench.path(), &[]);
     bench.fill(&server);
     bench.run_holdfastctl(&server, "snapshot save s.db");
-    let mut restored = bench.restore(&bench.utl, "s.db", Program::holdfast(), &[]);
+    let mut restored = bench.restore(&bench.utl, "s.db", Program::holdfast(), KEEP);
     let mut files = fs::read_dir(restored.directory().join("member/ckpt")).expect("it was restored");
     let file = files.next().expect("there is a checkpoint").expect("the directory is readable");
     let mut bytes = fs::read(file.path()).expect("the checkpoint is readable");
@@ -403,8 +406,9 @@ fn snapshots_are_interchangeable_with_etcd() {
             let args = [&["hashkv", "copy.db"], more].concat();
             assert_eq!(run(&bench.utl, bench.path(), &args), run(&theirs, bench.path(), &args), "{args:?}");
         }
-        let tool = if restored_by.name() == "etcd" { &theirs } else { &bench.utl };
-        let mut restored = bench.restore(tool, &file, restored_by, &[]);
+        let (tool, flags) =
+            if restored_by.name() == "etcd" { (&theirs, &[][..]) } else { (&bench.utl, KEEP) };
+        let mut restored = bench.restore(tool, &file, restored_by, flags);
         restored.spawn();
         restored.wait_ready();
         assert_eq!(bench.view(&restored), bench.view(&server), "{file}");

@@ -378,7 +378,7 @@ async fn member_that_returns_without_a_majority_is_compared_by_its_directory() {
 #[test]
 fn change_that_compactions_put_in_doubt_is_listed_and_never_applied() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (old, new) = restored_pair(scratch.path(), &[]);
+    let (old, new) = restored_pair(scratch.path(), &["--keep-revisions"]);
     write(&old, "c=old d=old");
     write(&new, "b e=new");
     for side in [&old, &new] {
@@ -390,6 +390,19 @@ fn change_that_compactions_put_in_doubt_is_listed_and_never_applied() {
     let outcome = ctl_json(&[&old], &["split", "apply", &file, "--overwrite"]);
     assert_eq!(keys(&outcome["left_out"]), ["b", "c"], "{outcome}");
     assert_eq!(contents(&old), "a=0 b=0 c=old d=old e=new");
+}
+
+#[test]
+fn deletion_is_found_after_a_skip_and_a_compaction() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (old, new) = restored_pair(scratch.path(), &[]);
+    write(&old, "b=old");
+    write(&new, "b");
+    let revision = ctl_json(&[&new], &["get", "a"])["header"]["revision"].to_string();
+    ctl(&[&new], &["compaction", &revision]);
+
+    let answer = ctl_json(&[&old, &new], &["why", "split"]);
+    assert_eq!(keys(&answer["conflicts"]), ["b"], "{answer}");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
@@ -27,18 +28,23 @@ fn earlier() -> Program {
     Program::Holdfast(PathBuf::from(path))
 }
 
-/// Both releases have the same state version, so the way back stays open after the last member.
+/// The way back is open until the last member is upgraded, and the cluster raises its state version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_upgraded_and_go_back_under_load() {
     let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(12, 3) }).await;
     upgrade_two_members(&mut run).await;
-    restart(&mut run, 2, &Program::holdfast());
-    lead(&mut run, 2).await;
-
-    for index in [0, 1, 2] {
+    for index in [0, 1] {
         restart(&mut run, index, &earlier());
         lead(&mut run, index).await;
     }
+
+    for index in [0, 1, 2] {
+        restart(&mut run, index, &Program::holdfast());
+        lead(&mut run, index).await;
+    }
+    let has_raised = |member: &Server| member.log().contains(&format!("\"state-version\":{STATE_VERSION}"));
+    until("the state version is raised", async || run.cluster.members.iter().all(has_raised)).await;
+    lead(&mut run, 0).await;
     println!("upgrade and way back: {:?}", run.end().await);
 }
 
@@ -144,8 +150,8 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
     }
     enable_auth(&cluster.members[0]);
     let mut users = vec![("first".to_owned(), add_user("first", &cluster.members[0]))];
-    for program in [Program::holdfast(), earlier()] {
-        for (index, id) in ids.iter().enumerate() {
+    for (program, member_count) in [(Program::holdfast(), 2), (earlier(), 2), (Program::holdfast(), 3)] {
+        for (index, id) in ids.iter().enumerate().take(member_count) {
             let member = &mut cluster.members[index];
             member.terminate();
             member.set_program(program.clone());

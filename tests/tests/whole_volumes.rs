@@ -193,3 +193,37 @@ async fn old_host_joins_a_forced_cluster_that_has_all_its_writes() {
     hosts[1].wait_ready();
     assert!(hosts[1].directory().join("removed/member").exists());
 }
+
+/// Writes a key, starts the member again with these flags, and returns by how much the next write raises the revision.
+async fn step_of_revision(member: &mut Server, flags: &[&str]) -> i64 {
+    let before = Client::new(&member.endpoint()).put("key", "before").await.expect("it serves");
+    member.set_flags(&[STEADY, flags].concat());
+    restart(member);
+    Client::new(&member.endpoint()).put("key", "after").await.expect("it serves") - before
+}
+
+#[tokio::test]
+async fn forced_start_skips_revisions_once_unless_they_are_kept() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let member = &mut Server::start(Program::holdfast(), scratch.path(), STEADY);
+    assert_eq!(step_of_revision(member, &["--force-new-cluster", "--keep-revisions"]).await, 1);
+    assert_eq!(step_of_revision(member, &[]).await, 1);
+
+    assert!(step_of_revision(member, &["--force-new-cluster"]).await > 1_000_000_000_000);
+    assert_eq!(step_of_revision(member, &["--force-new-cluster"]).await, 1);
+    assert!(member.log().contains("ignored --force-new-cluster"), "{}", member.log_tail());
+}
+
+#[tokio::test]
+async fn history_can_be_read_after_a_compaction_before_or_among_skipped_revisions() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let member = &mut Server::start(Program::holdfast(), scratch.path(), STEADY);
+    step_of_revision(member, &["--force-new-cluster"]).await;
+
+    let ctl = built("holdfastctl");
+    for revision in ["2", "3", "1000"] {
+        assert!(run_ctl(&ctl, member, &["compact", revision]).0);
+        let (is_ok, text) = run_ctl(&ctl, member, &["history", "key"]);
+        assert!(is_ok && text.contains("before") && text.contains("after"), "{text}");
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::link::{ArchivedMoment, Base, CheckResult, ClockStep, Head};
-use crate::names::{BaseName, LinkName, Name, Reservation};
+use crate::names::{BaseName, LinkName, Name};
 use crate::objects::{DamagedObject, ObjectFault, ObjectReadError, Objects, unless_damaged};
 use crate::read_ahead::ReadAhead;
 
@@ -11,7 +11,6 @@ use crate::read_ahead::ReadAhead;
 pub struct Catalog {
     /// The generations that have a link, oldest first.
     pub generations: Vec<Generation>,
-    pub reservations: BTreeSet<Reservation>,
     /// The newest base of each generation whose links end at an earlier revision, or are all missing.
     pub bases_beyond_links: Vec<Name>,
 }
@@ -64,7 +63,6 @@ impl Catalog {
                 Name::Base { generation, name } => {
                     listed.entry(generation).or_default().listed_bases.insert(name)
                 }
-                Name::Reservation(reservation) => catalog.reservations.insert(reservation),
             };
         }
 

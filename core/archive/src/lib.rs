@@ -21,7 +21,6 @@ pub mod names;
 pub mod objects;
 mod read_ahead;
 pub mod replay;
-pub mod reservations;
 pub mod restore;
 mod retention;
 pub mod spans;

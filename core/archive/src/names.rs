@@ -3,7 +3,6 @@
 //! ```text
 //! generations/1/0000000042                                   a link
 //! generations/1/snapshot-20261224T180000Z-4711-9f86d081.db   a base
-//! restores/1000004711-5e884898da280471-a665a45920422f9d      a reservation
 //! ```
 
 use std::fmt;
@@ -12,8 +11,6 @@ use chrono::{DateTime, NaiveDateTime};
 
 /// The directory of the generations. Every archive has it.
 pub const GENERATIONS: &str = "generations";
-/// The directory of the reservations.
-pub const RESTORES: &str = "restores";
 /// The format of the time in the name of a snapshot.
 pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
@@ -21,7 +18,6 @@ pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 pub enum Name {
     Link(LinkName),
     Base { generation: u32, name: BaseName },
-    Reservation(Reservation),
 }
 
 /// Generations and their links are counted from 1.
@@ -43,15 +39,6 @@ pub struct BaseName {
     pub hash: u32,
 }
 
-/// An empty object which says that a member was restored with this revision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reservation {
-    pub revision: i64,
-    /// A hash of the new cluster's flags, and of the restored moment.
-    pub cluster: u64,
-    pub member: u64,
-}
-
 impl Name {
     /// `None`: the object is not part of the archive.
     pub fn parse(text: &str) -> Option<Name> {
@@ -63,7 +50,6 @@ impl Name {
                     Err(_) => Name::Base { generation, name: parse_base(file)? },
                 }
             }
-            [RESTORES, file] => Name::Reservation(parse_reservation(file)?),
             _ => return None,
         };
         // The parsers accept other spellings too, such as a sign.
@@ -85,13 +71,6 @@ fn parse_base(file: &str) -> Option<BaseName> {
     Some(BaseName { revision, unix_s, hash: u32::from_str_radix(parts.next()?, 16).ok()? })
 }
 
-fn parse_reservation(file: &str) -> Option<Reservation> {
-    let mut parts = file.split('-');
-    let revision = parts.next()?.parse().ok()?;
-    let mut hash = || u64::from_str_radix(parts.next()?, 16).ok();
-    Some(Reservation { revision, cluster: hash()?, member: hash()? })
-}
-
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
@@ -101,9 +80,6 @@ impl fmt::Display for Name {
             Name::Base { generation, name: BaseName { revision, unix_s, hash } } => {
                 let time = DateTime::from_timestamp(unix_s, 0).unwrap_or_default().format(TIME_FORMAT);
                 write!(f, "{GENERATIONS}/{generation}/snapshot-{time}-{revision}-{hash:08x}.db")
-            }
-            Name::Reservation(Reservation { revision, cluster, member }) => {
-                write!(f, "{RESTORES}/{revision}-{cluster:016x}-{member:016x}")
             }
         }
     }

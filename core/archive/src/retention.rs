@@ -35,7 +35,6 @@ impl Generation {
         oldest.is_some_and(|oldest| match name {
             Name::Link(link) => link.number < oldest.first_link.min(self.first_base()),
             Name::Base { name, .. } => name < oldest.file.name && oldest.number == self.first_base(),
-            Name::Reservation(_) => false,
         })
     }
 

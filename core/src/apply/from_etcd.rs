@@ -44,7 +44,7 @@ pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -
     for op in txn.success.iter().chain(&txn.failure) {
         if let RequestOp::Range(range) = op {
             permit::check_range(&state.auth, principal, range)?;
-            check_range_revision(range, state.kv.current(), state.kv.compacted())?;
+            check_range_revision(range, &state.kv, state.kv.current(), state.kv.compacted())?;
         }
     }
     Ok(())

@@ -39,6 +39,8 @@ pub enum Note {
     /// Entries after this one are applied by the rules of state version `version`. `is_replayed`: an earlier
     /// run has already stored that.
     StateVersion { version: u32, is_replayed: bool },
+    /// The first leader after a restore or a forced start has raised the revision to this one.
+    RevisionsSkipped { revision: i64 },
     /// The cluster version has changed, or a downgrade was started or canceled. `is_replayed`: as above.
     ClusterVersion { versions: Versions, is_replayed: bool },
     /// All members run the release that the cluster was downgraded to.
@@ -89,6 +91,8 @@ pub enum IntegrityCheck {
     Periodic,
     /// The leader compares the hashes that the members recorded at compactions.
     Compaction,
+    /// The newest data is compared without any setting: after a start, and from time to time.
+    Routine,
 }
 
 /// A lease that has expired, or that a client has revoked.

@@ -7,12 +7,13 @@ use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::encoded::Encoded;
 use crate::ledger::{DoubtCause, Sighting};
+use crate::lineage::Lineage;
 use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
-use crate::seen::{HistoryId, RequestId};
+use crate::seen::HistoryId;
 
-/// Further ones are ignored, since each can cost the receiver a walk through its log.
-const FINGERPRINTS_MAX: usize = 4;
+/// 0.1.0 describes its log by two lists, whose items have these lengths. Here they are empty.
+const UNUSED_ITEM_BYTES: [usize; 2] = [40, 24];
 
 impl Introduction {
     /// The bytes that a transport sends, and that `decode` reads.
@@ -32,34 +33,22 @@ impl Introduction {
         DoubtCause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
         e.bool(self.is_warned).bool(self.is_unused_founder);
 
-        let Recollection { published, sighting, acknowledged, is_removed, diverged_run, duplicate_run } =
-            self.of_receiver;
-        sighting.encode(e.u64(published));
-        encode_position(e, acknowledged);
-        e.bool(is_removed);
+        let of_receiver = self.of_receiver;
+        of_receiver.sighting.encode(e.u64(of_receiver.published));
+        encode_position(e, of_receiver.acknowledged);
+        e.bool(of_receiver.is_removed).list_len(0).list_len(0);
 
-        e.list_len(self.samples.len());
-        for (position, request) in &self.samples {
-            encode_position(e, *position);
-            e.u64(request.member.0).u64(request.epoch).u64(request.counter);
-        }
-
-        e.list_len(self.fingerprints.len());
-        for (position, fingerprint) in &self.fingerprints {
-            encode_position(e, *position);
-            e.u64(*fingerprint);
-        }
         e.list_len(self.first_runs.len());
         for (member, first_run) in &self.first_runs {
             e.u64(member.0).u64(*first_run);
         }
-        e.u64(diverged_run);
+        e.u64(of_receiver.diverged_run);
 
         e.list_len(self.coming_voters.len());
         for (index, voter) in &self.coming_voters {
             e.u64(index.0).u64(voter.0);
         }
-        e.u64(duplicate_run).bool(self.may_skip_runs).bool(self.has_moved);
+        e.u64(of_receiver.duplicate_run).bool(self.may_skip_runs).bool(self.has_moved);
         encode_position(e.bool(self.fork.is_some()), self.fork.unwrap_or_default());
 
         if let Some(Exchange { number, echoes }) = &self.exchange {
@@ -67,6 +56,7 @@ impl Introduction {
             for (run, number) in echoes {
                 e.u64(*run).u64(*number);
             }
+            self.lineage.encode(e.i64(self.logged_ms).i64(self.forced_at_ms).u64(of_receiver.differing_run));
         }
         buffer.freeze()
     }
@@ -102,13 +92,13 @@ impl Introduction {
                 is_removed: d.bool()?,
                 ..Recollection::default()
             },
-            samples: decode_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
-            fingerprints: decode_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
-            first_runs: decode_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
             ..Introduction::default()
         };
-        introduction.fingerprints.truncate(FINGERPRINTS_MAX);
+        for item_bytes in UNUSED_ITEM_BYTES {
+            decode_list(d, |d| (0..item_bytes).try_for_each(|_| d.u8().map(drop)))?;
+        }
 
+        introduction.first_runs = decode_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?;
         introduction.of_receiver.diverged_run = d.u64()?;
         introduction.coming_voters = decode_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
         introduction.of_receiver.duplicate_run = d.u64()?;
@@ -121,6 +111,10 @@ impl Introduction {
             let number = d.u64()?;
             let echoes = decode_list(d, |d| Ok((d.u64()?, d.u64()?)))?;
             introduction.exchange = Some(Exchange { number, echoes });
+            introduction.logged_ms = d.i64()?;
+            introduction.forced_at_ms = d.i64()?;
+            introduction.of_receiver.differing_run = d.u64()?;
+            introduction.lineage = Lineage::decode(d)?;
         }
         Ok(introduction)
     }
@@ -138,10 +132,6 @@ fn decode_list<T>(
     decode_item: impl Fn(&mut Decoder) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
     (0..d.list_len()?).map(|_| decode_item(d)).collect()
-}
-
-fn decode_request(d: &mut Decoder) -> Result<RequestId, DecodeError> {
-    Ok(RequestId { member: MemberId(d.u64()?), epoch: d.u64()?, counter: d.u64()? })
 }
 
 fn encode_position(e: &mut Encoder<'_>, position: Position) {

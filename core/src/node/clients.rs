@@ -56,7 +56,8 @@ impl Node {
                 return turn.effects.push(Effect::Reply { waiter, result, is_held: false, full_group });
             }
         };
-        if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
+        let checked = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref());
+        if let Err(status) = checked.and_then(|()| self.integrity.check(&admitted)) {
             return turn.reply(caller, Err(status));
         }
 
@@ -131,7 +132,8 @@ impl Node {
             StreamOp::Open { credentials } => return authentication.open_stream(stream, credentials.clone()),
             StreamOp::Close => authentication.close_stream(stream),
             StreamOp::Create(create) => {
-                if let Err(status) = authentication.check_watch(now, stream, create, &state.auth) {
+                let checked = authentication.check_watch(now, stream, create, &state.auth);
+                if let Err(status) = checked.and_then(|()| self.integrity.check_keys()) {
                     return self.watch.refuse(stream, create, status, &state.kv, term);
                 }
             }

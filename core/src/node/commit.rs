@@ -7,6 +7,7 @@ use crate::apply::{Applied, Change, Unreadable};
 use crate::base::{Instant, LogIndex, Term};
 use crate::boundary::{Halt, Note};
 use crate::conf::{ConfChangeKind, ConfCommand};
+use crate::seen::RequestId;
 use crate::state::STATE_IS_NEWER;
 use crate::txn::Ranges;
 use crate::verdict::Reason;
@@ -81,8 +82,10 @@ impl Node {
         if let Some(report) = self.machine.take_report(&applied) {
             turn.note(Note::EntryApplied(report));
         }
-        self.trust.on_applied(&self.machine.state);
         let Applied { index, term, id, result, change } = applied;
+        if id != RequestId::default() {
+            self.trust.on_applied(&self.machine.state);
+        }
         self.trim_log(index, term);
         if let Some(leadership) = &mut self.leadership {
             leadership.on_lease_change(&change, id.counter, turn.now);
@@ -98,6 +101,13 @@ impl Node {
                 }
             }
             Change::TermStarted => self.on_term_started(turn.now),
+            Change::RevisionsSkipped => {
+                if !self.machine.replay.is_applying() {
+                    turn.note(Note::RevisionsSkipped { revision: self.machine.state.kv.revision() });
+                }
+                self.watch.on_store_replaced(&self.machine.state.kv);
+                self.on_term_started(turn.now);
+            }
             Change::Conf(command) => self.on_conf_applied(turn, index, &command),
             // The publication of an earlier run does not show that this one has caught up.
             Change::Published { member }
@@ -171,6 +181,23 @@ impl Node {
         self.detect_newer_run(turn);
         self.phase.on_state_replaced(turn, &self.config, &self.machine.state, self.requests.epoch());
         self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());
+    }
+
+    /// Decides whether a snapshot that has arrived may be completed. From then on, it is the newest checkpoint.
+    pub(super) fn review_snapshot(&mut self, turn: &mut Turn<'_>) {
+        let Some(incoming) = self.checkpoint.incoming() else { return };
+        let Some((from, state)) = incoming.unreviewed() else { return };
+
+        let what = if !self.consensus.is_continued_by(state.applied, state.applied_term, &state.lineage) {
+            "a snapshot of another history"
+        } else if self.integrity.distrusts(from) {
+            "a snapshot of a member with other keys"
+        } else {
+            incoming.is_approved = self.integrity.has_compared_once();
+            return;
+        };
+        self.checkpoint.drop_incoming();
+        turn.note(Note::PeerRefused { from, what });
     }
 
     /// Continues to read a received snapshot from its file.

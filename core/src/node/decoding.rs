@@ -72,13 +72,17 @@ impl Decoding {
         matches!(self, Decoding::Reading(_))
     }
 
-    pub fn allocated_bytes(&self) -> u64 {
-        let state = match self {
+    /// What has been decoded so far.
+    pub fn state(&self) -> Option<&State> {
+        match self {
             Decoding::Reading(reading) => reading.1.state(),
             Decoding::Attaching(loader) => Some(loader.state()),
-            Decoding::Complete(state) => Some(&**state),
+            Decoding::Complete(state) => Some(state),
             Decoding::Ended => None,
-        };
-        state.map_or(0, |state| state.memory().used_bytes())
+        }
+    }
+
+    pub fn allocated_bytes(&self) -> u64 {
+        self.state().map_or(0, |state| state.memory().used_bytes())
     }
 }

@@ -97,6 +97,7 @@ impl Node {
         }
         errors.extend(self.etcd_move.problem().map(Concern::DiffersFromEtcd));
         errors.extend(self.trust_problems());
+        errors.extend(self.is_disputed().then_some(Concern::DisputedData));
         errors.extend(self.log_repair.map(LogRepair::problem).map(Concern::DamagedLog));
         for (member, alarm) in &self.machine.state.alarms {
             errors.push(Concern::Alarm(*member, *alarm));

@@ -51,6 +51,8 @@ pub(super) struct SnapshotReceiver {
     announcement: Option<Box<Message>>,
     /// More chunks have been written that are not acknowledged yet.
     acknowledge: bool,
+    /// Whether the last chunk may be written.
+    pub is_approved: bool,
     /// The last step of the file has been returned; it has been completed.
     is_ending: bool,
     is_on_disk: bool,
@@ -88,6 +90,7 @@ impl SnapshotReceiver {
             file_bytes: 0,
             announcement: None,
             acknowledge: false,
+            is_approved: false,
             is_ending: false,
             is_on_disk: false,
         }
@@ -164,8 +167,21 @@ impl SnapshotReceiver {
         self.is_ending
     }
 
+    /// The sender and the state, while all chunks have arrived and the last one is not written.
+    pub fn unreviewed(&self) -> Option<(MemberId, &State)> {
+        let is_due = self.announcement.is_some() && !self.is_ending;
+        Some((self.from, self.decoding.state().filter(|_| is_due)?))
+    }
+
+    fn has_step(&self) -> bool {
+        self.waiting.front().is_some_and(|chunk| !chunk.is_last || self.is_approved)
+    }
+
     /// The next step in writing the file.
     pub fn next_step(&mut self) -> Option<CheckpointStep> {
+        if !self.has_step() {
+            return None;
+        }
         let Chunk { bytes, is_first, is_last } = self.waiting.pop_front()?;
         self.is_ending = is_last;
         Some(match (is_first, is_last) {
@@ -184,7 +200,7 @@ impl SnapshotReceiver {
 
     /// Whether another turn would make progress without a new input.
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty()
+        self.has_step()
             || matches!(self.load, Load::Running { .. })
             || matches!(self.decoding, Decoding::Attaching(_))
     }
@@ -336,7 +352,12 @@ impl Checkpointing {
             unreachable!("the caller has checked the stage")
         };
         // If the log has caught up meanwhile, or the message is invalid, the file stays as an additional checkpoint.
-        match consensus.step_snapshot(incoming.from, *announcement, &conf_state(&state.members)) {
+        match consensus.step_snapshot(
+            incoming.from,
+            *announcement,
+            &conf_state(&state.members),
+            &state.lineage,
+        ) {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => return turn.note(Note::PeerRefused { from: incoming.from, what: error.what() }),

@@ -2,15 +2,19 @@
 //!
 //! The leader compares the newest data at intervals, and the hashes recorded at compactions. A restarted member
 //! compares its data with the others before it serves clients, and stops if its own is wrong. A missing response does
-//! not count as a difference.
+//! not count as a difference. These are the checks that etcd's flags select. Without them, `routine` decides when the
+//! same comparisons run, and what follows from them.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/corrupt.go. Its periodic check treats the leader's data as correct. Here the
 //! majority decides, as in its check of compactions, because the leader may be the one that is wrong.
+
+mod routine;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::routine::Routine;
 use super::requests::HashResult;
 use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};
@@ -23,6 +27,7 @@ use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest};
 use crate::read::{Query, Question, Read, ReadResult};
 use crate::request::Alarm;
 use crate::state::{HASHES_SINCE, State};
+use crate::trust::Trust;
 
 /// Which comparisons are made, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +53,7 @@ pub(super) struct Integrity {
     rounds: u64,
     /// Revision of the newest compaction at which all members are known to have had the same data.
     agreed_revision: Revision,
+    routine: Option<Routine>,
 }
 
 /// One comparison. Each tick continues it.
@@ -84,6 +90,7 @@ impl Integrity {
             round: None,
             rounds: 0,
             agreed_revision: Revision(0),
+            routine: None,
         }
     }
 
@@ -117,6 +124,7 @@ impl Integrity {
         turn: &mut Turn<'_>,
         view: &View<'_>,
         cluster: &ClusterView,
+        trust: &mut Trust,
         requests: &mut Requests,
     ) {
         for result in requests.hash_results.drain(..) {
@@ -134,8 +142,9 @@ impl Integrity {
         if !view.consensus.is_booted() || view.consensus.removed_at().is_some() {
             return;
         }
-        let Some(round) = &mut self.round else { return self.begin_comparison(turn, view, requests) };
-        if round.check != IntegrityCheck::Initial && !view.consensus.is_leader() {
+        let Some(round) = &mut self.round else { return self.begin_comparison(turn, view, trust, requests) };
+        let needs_leadership = matches!(round.check, IntegrityCheck::Periodic | IntegrityCheck::Compaction);
+        if needs_leadership && !view.consensus.is_leader() {
             self.round = None;
             return;
         }
@@ -145,8 +154,11 @@ impl Integrity {
         let is_complete = !requests.reads.questions.any(is_hash_request);
         let has_timed_out = turn.now >= round.deadline;
         match round.stage {
-            Stage::Hashed(own) => self.request_hashes(turn, view, requests, own),
+            Stage::Hashed(own) => self.request_hashes(turn, view, trust, requests, own),
             Stage::Requesting(own) if is_complete || has_timed_out => match round.check {
+                _ if is_routine(round.check, self.routine.as_ref()) => {
+                    self.conclude_routine(turn, view, trust, own)
+                }
                 IntegrityCheck::Periodic => self.catch_up(turn, requests, own),
                 _ => self.compare(turn, view, requests, own),
             },
@@ -156,7 +168,13 @@ impl Integrity {
         }
     }
 
-    fn begin_comparison(&mut self, turn: &mut Turn<'_>, view: &View<'_>, requests: &mut Requests) {
+    fn begin_comparison(
+        &mut self,
+        turn: &mut Turn<'_>,
+        view: &View<'_>,
+        trust: &Trust,
+        requests: &mut Requests,
+    ) {
         let IntegrityChecks { periodic_ns, compaction_ns, .. } = view.config.integrity;
         // Without a leader, the other members may be unreachable.
         if view.consensus.leader().is_none() {
@@ -173,9 +191,14 @@ impl Integrity {
                 self.compaction_due = turn.now.plus_ns(interval_ns);
                 IntegrityCheck::Compaction
             }
-            _ => return,
+            _ => match self.routine.as_mut().and_then(|routine| routine.take_due(turn.now, view, trust)) {
+                Some(check) => check,
+                None => return,
+            },
         };
-        turn.note(Note::Comparing { check });
+        if !is_routine(check, self.routine.as_ref()) {
+            turn.note(Note::Comparing { check });
+        }
         let newest = view.machine.hashes.below(i64::MAX, self.agreed_revision.0);
         let stage = match (check, newest) {
             (IntegrityCheck::Compaction, Some(newest)) => Stage::Hashed(data_hash(newest)),
@@ -183,7 +206,8 @@ impl Integrity {
         };
         let responses = BTreeMap::new();
         self.rounds += 1;
-        self.round = Some(Round { check, stage, deadline: turn.deadline, responses, compared_count: 0 });
+        let deadline = self.deadline_of(check, turn, view);
+        self.round = Some(Round { check, stage, deadline, responses, compared_count: 0 });
         // Members of earlier releases do not support the request.
         if view.state.version < HASHES_SINCE || (check == IntegrityCheck::Compaction && newest.is_none()) {
             return self.end_comparison(turn, 0);
@@ -197,20 +221,25 @@ impl Integrity {
         &mut self,
         turn: &mut Turn<'_>,
         view: &View<'_>,
+        trust: &Trust,
         requests: &mut Requests,
         own: DataHash,
     ) {
+        let check = self.round.as_ref().expect("a comparison is running").check;
+        let deadline = self.deadline_of(check, turn, view);
         let round = self.round.as_mut().expect("a comparison is running");
-        (round.stage, round.deadline) = (Stage::Requesting(own), turn.deadline);
+        (round.stage, round.deadline) = (Stage::Requesting(own), deadline);
         round.responses.clear();
         requests.reads.questions.take_if(is_hash_request);
         let epoch = requests.epoch();
         let revision = own.revision;
-        for member in view.state.members.iter().filter(|member| member.id != view.config.id()) {
+        let is_routine = is_routine(check, self.routine.as_ref());
+        let is_asked = |id| id != view.config.id() && (!is_routine || trust.is_present(id));
+        for member in view.state.members.iter().filter(|member| is_asked(member.id)) {
             let number = requests.reads.questions.ask(Question::DataHash(member.id));
             let request = match round.check {
                 IntegrityCheck::Compaction => PeerRequest::CompactionHash { revision },
-                IntegrityCheck::Initial | IntegrityCheck::Periodic => PeerRequest::DataHash { revision },
+                _ => PeerRequest::DataHash { revision },
             };
             let message = PeerMessage::Request { epoch, number, request };
             turn.send(member.id, message);
@@ -270,7 +299,11 @@ impl Integrity {
     fn end_comparison(&mut self, turn: &mut Turn<'_>, count: u32) {
         if let Some(Round { check, .. }) = self.round.take() {
             self.is_unchecked &= check != IntegrityCheck::Initial;
-            turn.note(Note::Compared { check, count });
+            if !is_routine(check, self.routine.as_ref()) {
+                turn.note(Note::Compared { check, count });
+            } else if let Some(routine) = &mut self.routine {
+                routine.has_compared_once = true;
+            }
         }
     }
 
@@ -289,11 +322,18 @@ impl Integrity {
             compaction_due: _,
             rounds: _,
             agreed_revision: _,
+            routine: _,
         } = self;
         // A comparison of compactions waits for a silent member once for each of them, which can take minutes.
-        let is_brief = round.as_ref().is_some_and(|round| round.check != IntegrityCheck::Compaction);
+        let is_brief = round
+            .as_ref()
+            .is_some_and(|round| matches!(round.check, IntegrityCheck::Initial | IntegrityCheck::Periodic));
         held.flag("comparison of the data", *is_unchecked || is_brief);
     }
+}
+
+fn is_routine(check: IntegrityCheck, routine: Option<&Routine>) -> bool {
+    routine.is_some() && check != IntegrityCheck::Initial
 }
 
 fn is_hash_request(question: &Question) -> bool {

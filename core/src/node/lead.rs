@@ -14,7 +14,7 @@ use crate::peer::Caller;
 use crate::raft::Evidence;
 use crate::request::Response;
 use crate::sizes::Sizes;
-use crate::state::State;
+use crate::state::{LINEAGE_SINCE, State};
 use crate::status::Status;
 use crate::work;
 
@@ -245,6 +245,9 @@ impl Node {
         self.requests.send_promotions(turn, view, &self.cluster);
         if self.consensus.is_leader() {
             self.log_proposals(turn);
+            if self.machine.state.version >= LINEAGE_SINCE && self.consensus.lineage().is_empty() {
+                self.consensus.begin_lineage();
+            }
             self.transfer_from_slow_disk(turn);
         } else {
             // A proposal that is lost may be repeated only after an election timeout.

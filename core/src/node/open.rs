@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
 use super::figures::EMPTY_BYTES;
+use super::forced_start::force_new_cluster;
 use super::integrity::{Integrity, IntegrityChecks};
 use super::publish::Phase;
 use super::relief::Relief;
@@ -19,15 +20,13 @@ use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
 use crate::boundary::{Limits, PastSize};
 use crate::check::RequestLimits;
 use crate::cluster_version::ClusterVersion;
-use crate::command::{Action, Command, CommandHeader};
-use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
+use crate::conf::{ConfCommand, conf_state};
 use crate::members::Bootstrap;
 use crate::options::{Options, TestOptions};
-use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, Position, RaftBoot, RaftConfig};
+use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
-use crate::seen::HistoryId;
 use crate::sizes::Sizes;
-use crate::state::{FIRST_STATE_VERSION, Fnv, STATE_VERSION, State};
+use crate::state::{STATE_VERSION, State};
 use crate::trust::{Origin, Settings, Trust};
 use crate::wal::{self, FrameWriter, Identity};
 use crate::watch::{WatchConfig, WatchHub};
@@ -115,7 +114,19 @@ impl Config {
         Keep { tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
     }
 
-    fn trust_settings(&self, run: u64) -> Settings {
+    fn raft(&self) -> RaftConfig {
+        RaftConfig {
+            id: self.id(),
+            election_ticks: self.election_ticks,
+            pre_vote: self.pre_vote,
+            uncommitted_bytes_max: self.limits.proposals_bytes_max,
+            append_bytes_max: self.limits.append_bytes_max,
+            committed_max: self.limits.committed_max,
+            lag_bytes_max: self.limits.log_lag_bytes_max,
+        }
+    }
+
+    fn trust_settings(&self, run: u64, has_force_flag: bool) -> Settings {
         Settings {
             id: self.id(),
             name: self.name.clone(),
@@ -123,6 +134,7 @@ impl Config {
             run,
             heartbeat_ns: self.heartbeat_ns,
             election_ticks: u64::from(self.election_ticks),
+            has_force_flag,
         }
     }
 
@@ -144,7 +156,7 @@ pub enum Boot {
     /// the disk.
     Existing(Box<Found>, Start),
     /// The data that recovery found, to continue as a cluster of one member (`--force-new-cluster`). The other members
-    /// are removed for good.
+    /// are removed for good, and revisions are skipped. See also [`Options::ignores_force`].
     ForceNewCluster(Box<Found>),
 }
 
@@ -228,28 +240,20 @@ impl Node {
         let was_restarted = found.is_some();
         let checkpoint_index = found.map_or(LogIndex(0), Found::checkpoint_index);
         let mut origin = Origin::of(found);
-        let (state, raft_boot) = start_from(boot, id, seed, &mut origin)?;
+        let has_force_flag = options.has_force_flag || matches!(boot, Boot::ForceNewCluster(_));
+        let (state, raft_boot) = start_from(boot, &config, options, seed, &mut origin)?;
         origin.read_log(&state, &raft_boot.entries);
         if state.members.is_removed(id) {
             return Err(BootError::Removed { member_id: id });
         }
         let epoch = wal::frame::epoch_of(Lsn(raft_boot.writer.last().0 + 1), seed);
-        let raft_config = RaftConfig {
-            id,
-            election_ticks: config.election_ticks,
-            pre_vote: config.pre_vote,
-            uncommitted_bytes_max: config.limits.proposals_bytes_max,
-            append_bytes_max: config.limits.append_bytes_max,
-            committed_max: config.limits.committed_max,
-            lag_bytes_max: config.limits.log_lag_bytes_max,
-        };
         let replay = replay_of(&state, &raft_boot);
         let watch_config = WatchConfig {
             credit_bytes: config.limits.watch_credit_bytes,
             revisions_max: config.limits.watch_revisions_max,
             progress_interval_ns: config.watch_progress_ns,
         };
-        let mut consensus = Consensus::open(raft_config, raft_boot, seed);
+        let mut consensus = Consensus::open(config.raft(), raft_boot, state.lineage.clone(), seed);
         consensus.on_applied(
             state.applied,
             state.applied_term,
@@ -258,7 +262,7 @@ impl Node {
         );
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
-        let trust = Trust::new(config.trust_settings(epoch), origin, &state);
+        let trust = Trust::new(config.trust_settings(epoch, has_force_flag), origin, &state);
         let mut node = Node {
             phase: Phase::Starting { proposed_at: None },
             requests: Requests::new(&config, epoch, &consensus, seed),
@@ -282,6 +286,9 @@ impl Node {
         };
         node.set_test_options(options.testing);
         node.set_options(options);
+        if options.keeps_ledger && options.compares_data {
+            node.integrity.add_routine(node.config.integrity, was_restarted, now);
+        }
         Ok(node)
     }
 
@@ -342,10 +349,12 @@ impl Node {
 /// run unique.
 fn start_from(
     boot: Boot,
-    id: MemberId,
+    config: &Config,
+    options: &Options,
     boot_nonce: u64,
     origin: &mut Origin,
 ) -> Result<(State, RaftBoot), BootError> {
+    let id = config.id();
     match boot {
         Boot::Fresh(start) => fresh(&start, FrameWriter::new(Lsn(0), 0), boot_nonce),
         Boot::Existing(found, start) if found.is_bare() => {
@@ -357,9 +366,10 @@ fn start_from(
             fresh(&start, found.log.writer, boot_nonce)
         }
         Boot::Existing(found, _) => resume(*found, boot_nonce),
+        Boot::ForceNewCluster(found) if options.ignores_force() => resume(*found, boot_nonce),
         Boot::ForceNewCluster(found) => {
             let (state, mut boot) = resume(*found, boot_nonce)?;
-            force_new_cluster(id, &state, &mut boot, origin)?;
+            force_new_cluster(config, options, &state, &mut boot, origin)?;
             Ok((state, boot))
         }
     }
@@ -471,62 +481,4 @@ fn replay_of(state: &State, boot: &RaftBoot) -> Replay {
     let committed_count = boot.entries.partition_point(|entry| entry.index <= committed);
     let members = members_after(state, &boot.entries[..committed_count]);
     Replay::new(committed, last, members.iter().cloned().collect(), state.version)
-}
-
-/// Turns the data of one member into a cluster of one: treats the whole log as committed, and appends committed changes
-/// that remove all other members. Their ids stay banned, and a new history begins.
-///
-/// etcd drops entries that its disk does not record as committed. Here, the commit index of the last entries is only
-/// written with the next frame, so dropping them could lose acknowledged writes. In return, writes that were never
-/// acknowledged may take effect.
-/// Source: etcd 3.7.4 server/etcdserver/bootstrap.go (NewConfigChangeEntries).
-fn force_new_cluster(
-    id: MemberId,
-    state: &State,
-    boot: &mut RaftBoot,
-    origin: &mut Origin,
-) -> Result<(), BootError> {
-    origin.read_log(state, &boot.entries);
-    let members = &origin.members;
-    if members.is_removed(id) {
-        return Err(BootError::Removed { member_id: id });
-    }
-    let me = members.get(id).ok_or(BootError::NoMembership { member_id: id })?;
-    let promotion = me.is_learner.then_some(ConfChangeKind::Promote(id));
-    let others = members.iter().map(|member| member.id).filter(|other| *other != id);
-    let changes = promotion.into_iter().chain(others.map(ConfChangeKind::Remove));
-    let encode =
-        |change| (wal::EntryKind::Conf, ConfCommand { header: CommandHeader::default(), change }.encode());
-    let mut changes: Vec<_> = changes.map(encode).collect();
-    if !changes.is_empty() {
-        changes.insert(0, (wal::EntryKind::Normal, begin_history(id, origin.history(state), boot).encode()));
-        origin.former_members = members.iter().cloned().collect();
-        let (index, term) = boot.entries.last().map_or(boot.truncated, |entry| (entry.index, entry.term));
-        origin.fork = Some(Position { term, index });
-    }
-    let kept = boot.entries.len();
-    let last = boot.entries.last().map_or(boot.truncated.0, |entry| entry.index);
-    let term = boot.hard.term;
-    for (index, (kind, data)) in (last.0 + 1..).zip(changes) {
-        let index = LogIndex(index);
-        boot.entries.push(wal::Entry { index, term, kind, data });
-    }
-    boot.hard.commit = boot.entries.last().map_or(last, |entry| entry.index);
-    boot.start = match boot.start {
-        // A log that ends before its checkpoint is replaced by the first frame anyway.
-        LogStart::Continues => LogStart::Extended { kept },
-        start => start,
-    };
-    Ok(())
-}
-
-/// A command whose only effect is to record the history after `earlier`. In one history, the index and the term of an
-/// entry determine the whole state (Raft thesis §3.5).
-fn begin_history(id: MemberId, earlier: HistoryId, boot: &RaftBoot) -> Command {
-    let (index, term) = boot.entries.last().map_or(boot.truncated, |entry| (entry.index, entry.term));
-    let mut hash = Fnv::new();
-    hash.fold(&format!("{index} {term} {id} {}", earlier.0));
-
-    let header = CommandHeader { id: earlier.next(hash.0), ..CommandHeader::default() };
-    Command { header, action: Action::StateVersionSet { version: FIRST_STATE_VERSION } }
 }

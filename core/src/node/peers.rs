@@ -87,6 +87,7 @@ impl Node {
             PeerMessage::SnapshotChunk(_)
                 if self.consensus.is_installing()
                     || self.consensus.is_absent()
+                    || self.integrity.distrusts(from)
                     || self.consensus.removed_at().is_some() => {}
             PeerMessage::SnapshotChunk(chunk) => {
                 self.checkpoint.on_chunk(turn, from, chunk, &self.config, &self.machine.state);

@@ -322,7 +322,7 @@ fn undecodable_entry_halts_the_member() {
         Effect::Halt(why) => Some(why.to_string()),
         _ => None,
     });
-    assert_eq!(halt.as_deref(), Some("log entry 5 cannot be applied: unknown command format"));
+    assert_eq!(halt.as_deref(), Some("log entry 6 cannot be applied: unknown command format"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::members::Member;
 use crate::recover::Loss;
 use crate::request::Concern;
 use crate::trust::{HostReport, MajorityRuns, Own, Trust};
-use crate::verdict::{Grounds, Reason, Verdict};
+use crate::verdict::{Grounds, Named, Reason, Verdict};
 
 impl Node {
     /// Whether this member may serve, and if not, why. It changes with the turns, and is [`Verdict::Stop`] after an
@@ -35,6 +35,16 @@ impl Node {
     /// The other members that run, but do not count towards a majority because they are in doubt.
     pub fn members_in_doubt(&self) -> impl Iterator<Item = MemberId> {
         self.trust.members_in_doubt()
+    }
+
+    /// In a split brain: the members of the other side that this one has met. Both sides have a leader.
+    pub fn other_side(&self) -> Vec<Named> {
+        self.trust.other_side(self.own())
+    }
+
+    /// Whether this member refuses requests, because its keys differ from another's and no majority decides.
+    pub fn is_disputed(&self) -> bool {
+        self.integrity.is_disputed()
     }
 
     /// Refuses a directory that belongs to another member than the one with this node's name and client URLs. Two

@@ -4,6 +4,7 @@ use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 
 use super::{Committed, Payload};
 use crate::base::{LogIndex, MemberId, Term};
+use crate::lineage::Claim;
 use crate::wal;
 
 pub fn to_raft_hard(hard: &wal::HardState) -> HardState {
@@ -39,6 +40,7 @@ pub fn to_wal_entry(raft: &Entry) -> wal::Entry {
 pub fn committed_of(entry: Entry) -> Committed {
     let payload = match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => Payload::Empty,
+        EntryType::EntryNormal if Claim::is_in(&entry.data) => Payload::Claim(entry.data),
         EntryType::EntryNormal => Payload::Command(entry.data),
         _ => Payload::Conf(entry.data),
     };

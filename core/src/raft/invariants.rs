@@ -9,6 +9,18 @@ impl Consensus {
         let returned = self.output.committed.back();
         assert!(returned.is_none_or(|last| last.index <= self.committed()), "these entries are committed");
         assert!(self.conf_committed <= self.committed(), "the commit index never decreases");
+        let last = self.lineage.last();
+        let log = &self.raw.raft.raft_log;
+        assert!(
+            last.is_none_or(
+                |last| last.index.0 < log.first_index() || log.match_term(last.index.0, last.term.0)
+            ),
+            "the log has each leadership"
+        );
+        assert!(
+            !self.is_leader() || last.is_none_or(|last| last.term == self.term()),
+            "a leader has a claim"
+        );
         self.raw.store().assert_invariants();
         self.durability.assert_invariants();
     }

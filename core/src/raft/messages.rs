@@ -13,9 +13,14 @@ impl Consensus {
                 MessageType::MsgSnapshot => self.output.needing_snapshot.push(MemberId(message.to)),
                 // A leader that was deposed in this turn would keep these until its new term is durable.
                 MessageType::MsgAppend if message.term < self.raw.raft.term => {}
-                _ => self.durability.hold(message, by_leader),
+                _ => self.send(message, by_leader),
             }
         }
+    }
+
+    pub(super) fn send(&mut self, mut message: Message, by_leader: bool) {
+        self.name_leadership(&mut message);
+        self.durability.hold(message, by_leader);
     }
 
     /// Whether `step` would accept this message.

@@ -109,18 +109,18 @@ impl Consensus {
         response.set_msg_type(MessageType::MsgRequestPreVoteResponse);
         response.reject = true;
         (response.commit, response.commit_term) = (self.removal_notice.index.0, self.removal_notice.term.0);
-        self.durability.hold(response, false);
+        self.send(response, false);
     }
 
     /// On each tick after the removal: a former leader repeats the heartbeat that commits it.
     pub fn resend_removal_notice(&mut self) {
-        for to in &self.removal_notice.waiting {
+        for to in self.removal_notice.waiting.clone() {
             let from = self.config.id.0;
             let term = self.raw.raft.term;
             let commit = self.removal_notice.index.0;
             let mut message = Message { from, to: to.0, term, commit, ..Message::default() };
             message.set_msg_type(MessageType::MsgHeartbeat);
-            self.durability.hold(message, true);
+            self.send(message, true);
         }
     }
 

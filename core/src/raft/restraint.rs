@@ -5,7 +5,7 @@
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, ProgressState, StateRole};
 
-use super::{BOOTSTRAP_TERM, Consensus, MessageError, Payload, check, committed_of};
+use super::{BOOTSTRAP_TERM, Consensus, MessageError, check};
 use crate::base::{LogIndex, MemberId, Term};
 
 /// The vote of a member that may have voted in its term, but does not know for which candidate.
@@ -107,6 +107,7 @@ impl Consensus {
             MessageType::MsgHeartbeat if self.lacks_promised_entries() => {
                 // The leader may mean entries that this member has forgotten, and whose places older ones have.
                 message.commit = 0;
+                self.name_leadership(&mut message);
                 false
             }
             _ => false,
@@ -137,12 +138,6 @@ impl Consensus {
 
     pub(crate) fn last_position(&self) -> Position {
         Position { term: Term(self.raw.raft.raft_log.last_term()), index: self.last_index() }
-    }
-
-    /// `None`: the entry is not in memory.
-    pub(crate) fn payload_at(&self, position: Position) -> Option<Payload> {
-        let entry = self.raw.store().get(position.index.0).filter(|entry| entry.term == position.term.0)?;
-        Some(committed_of(entry.clone()).payload)
     }
 
     /// `None`: the entry is not in memory.

@@ -1,7 +1,7 @@
 //! Ticks, and the elections that they start.
 
 use super::{BOOTSTRAP_TERM, Consensus, mix};
-use crate::base::MemberId;
+use crate::base::{LogIndex, MemberId};
 
 impl Consensus {
     /// One heartbeat interval has passed.
@@ -22,6 +22,8 @@ impl Consensus {
         } else if self.raw.tick() && !self.is_leader() {
             self.attempt += 1;
         }
+        self.claim_leadership();
+        self.lineage.shorten(LogIndex(self.raw.raft.raft_log.first_index() - 1));
         self.redraw_election_timeout();
     }
 
@@ -55,6 +57,7 @@ impl Consensus {
         if self.is_settled() && !self.raw.has_ready() && !self.has_partial_bootstrap() {
             // An error means that membership changes are not applied yet; the next tick tries again.
             let _refused_until_applied = self.raw.campaign();
+            self.claim_leadership();
         }
     }
 

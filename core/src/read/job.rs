@@ -280,6 +280,9 @@ fn start(
         }
         Query::Range(range) => {
             let revision = revision_of(Revision(range.revision), state)?;
+            if state.kv.end_of_skip(revision).is_some() {
+                return Err(Progress::Done(Err(Status::Compacted)));
+            }
             Ok(Run::Range(Box::new(RangeRun::new(range, revision.0))))
         }
         Query::Txn(txn) => Ok(Run::Txn(Box::new(ReadTxnRun::new(txn.clone(), &state.kv)))),

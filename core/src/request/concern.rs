@@ -15,6 +15,8 @@ pub enum Concern {
     DiskStalled,
     /// It follows etcd, and has other data or members. The text says which.
     DiffersFromEtcd(&'static str),
+    /// Its keys differ from those of another member, and no majority shows which are right.
+    DisputedData,
     /// Its verdict is to wait. `next_step` is empty if it needs only time. A member in doubt cannot vote.
     Waits { reason: String, next_step: String, is_in_doubt: bool },
     /// It exchanges no messages with another member. The text names that one, and the reason.
@@ -32,6 +34,10 @@ impl Display for Concern {
             Concern::DiskStalled => {
                 f.write_str("the disk does not return a write of the log: it is full, slow or broken")
             }
+            Concern::DisputedData => f.write_str(
+                "the keys of this member differ from those of another one, and no majority shows which are right; \
+                 start any voter that is down, or see docs/operate/troubleshooting.md#data-differs-between-members",
+            ),
             Concern::DiffersFromEtcd(text) => f.write_str(text),
             Concern::Waits { reason, next_step, .. } if next_step.is_empty() => f.write_str(reason),
             Concern::Waits { reason, next_step, .. } => write!(f, "{reason}; {next_step}"),

@@ -27,7 +27,7 @@ const MS_MAX: i64 = 1 << 48;
 /// A reading of the leader's clock, as an entry contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderTime {
-    unix_ms: i64,
+    pub unix_ms: i64,
     /// How much time has passed since the previous reading in the log, by a clock that cannot be set. It tells an idle
     /// cluster from a clock that has jumped.
     passed_ms: i64,
@@ -135,7 +135,7 @@ impl LogClock {
         self.is_running = false;
     }
 
-    pub(super) fn miss_revision(&mut self) {
+    pub(crate) fn miss_revision(&mut self) {
         self.has_missed_revision = !self.eras.is_empty();
     }
 

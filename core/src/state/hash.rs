@@ -13,6 +13,7 @@ use crate::auth::encode_auth;
 use crate::base::{Alarm, LogIndex, MemberId};
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::codec::Encoder;
+use crate::encoded::bytes_of;
 use crate::lease::LeaseRecord;
 use crate::members::{Member, Members};
 use crate::mvcc::HashRun;
@@ -44,6 +45,9 @@ impl State {
         }
         if self.kv.stamps.clock.beginning().is_some() {
             self.hash_stamps(&mut hash);
+        }
+        if !self.lineage.is_empty() {
+            hash.fold_bytes(&bytes_of(|e| self.lineage.encode(e)));
         }
         hash.0
     }

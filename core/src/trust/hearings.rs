@@ -27,8 +27,8 @@ struct Heard {
     /// When it has arrived, by the clock and by the count of this member.
     tick: u64,
     heard_at: u64,
-    /// The count of this member when it began to refuse that run.
-    refused_since: Option<u64>,
+    /// The count and the tick of this member when it began to refuse that run.
+    refused_since: Option<(u64, u64)>,
 }
 
 /// The arrival of an introduction, by the count of this member.
@@ -51,19 +51,24 @@ impl Hearings {
             runs.remove(0);
         }
 
-        let refused_since = earlier.as_ref().and_then(|earlier| earlier.refused_since).unwrap_or(self.count);
+        let refused_since =
+            earlier.as_ref().and_then(|earlier| earlier.refused_since).unwrap_or((self.count, now.tick));
         let refused_since = is_refused.then_some(refused_since);
         let number = other.exchange.as_ref().map_or(0, |exchange| exchange.number);
         runs.push(Heard { run, number, tick: now.tick, heard_at: self.count, refused_since });
 
-        let alive_at = match &other.exchange {
-            Some(exchange) => {
+        let alive_at = match (&other.exchange, refused_since) {
+            (Some(exchange), _) => {
                 exchange.echoes.iter().find(|(run, _)| *run == own_run).map_or(0, |(_, number)| *number)
             }
             // 0.1.0 echoes nothing. Late introductions mostly arrive together, so a pause has to do as a sign of life.
-            None => earlier.filter(|it| it.tick + now.pause_ticks <= now.tick).map_or(0, |it| it.heard_at),
+            (None, Some((count, tick))) if tick + now.last_words_ticks <= now.tick => count,
+            (None, Some(_)) => 0,
+            (None, None) => {
+                earlier.filter(|it| it.tick + now.pause_ticks <= now.tick).map_or(0, |it| it.heard_at)
+            }
         };
-        Hearing { number: self.count, alive_at, refused_since }
+        Hearing { number: self.count, alive_at, refused_since: refused_since.map(|(count, _)| count) }
     }
 
     pub fn exchange_with(&self, member: MemberId) -> Exchange {

@@ -7,6 +7,7 @@ use super::{Own, Peer, Processes, Trust};
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Sighting};
+use crate::lineage::ClaimCause;
 use crate::raft::BOOTSTRAP_TERM;
 use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
@@ -42,10 +43,11 @@ impl Trust {
             has_moved: listed.is_some_and(|member| member.client_urls != self.settings.client_urls),
             fork: self.ledger.current.fork,
             of_receiver: self.recollection(own, to),
-            samples: own.samples(),
-            fingerprints: self.fingerprints.describe(own),
             first_runs: self.ledger.current.first_runs(),
             exchange: Some(self.hearings.exchange_with(to)),
+            lineage: consensus.lineage().since(consensus.committed()),
+            logged_ms: self.logged_ms(own),
+            forced_at_ms: consensus.lineage().forced_at_ms().unwrap_or(0),
         }
     }
 
@@ -69,19 +71,44 @@ impl Trust {
             is_removed: state.members.is_removed(of) || is_former,
             diverged_run: diverged.map_or(0, |refusal| refusal.introduction.runs.current()),
             duplicate_run: self.duplicate_run(of).unwrap_or(0),
+            differing_run: self.differing_runs.get(&of).copied().unwrap_or(0),
         }
     }
 
     /// Decides whether this member may exchange messages with the sender of an introduction.
     pub fn judge(&self, own: Own<'_>, other: &Introduction) -> Result<(), Objection> {
         self.introduction(own, other.from).compare(other)?;
-        if self.is_on_refused_side(own, other) {
-            return Err(Objection::Diverged);
-        }
 
-        // Often, only the member with the longer log can see a difference.
+        // Often, only the member that has committed more can see a difference.
         let is_told = other.of_receiver.diverged_run == self.public_epoch(self.settings.run);
         if is_told || self.log_differs_from(own, other) { Err(Objection::Diverged) } else { Ok(()) }
+    }
+
+    /// Whether this member's log shows that the sender has another one, or can no longer show that it has the same.
+    pub(super) fn log_differs_from(&self, own: Own<'_>, other: &Introduction) -> bool {
+        if self.history(own).and(other.history).is_none() {
+            return false;
+        }
+        let consensus = own.consensus;
+        let lineage = consensus.lineage();
+
+        let committed_by_both = consensus.committed().min(other.committed.index);
+        let has_forked = other
+            .lineage
+            .id_at(committed_by_both)
+            .is_some_and(|id| lineage.id_at(committed_by_both) != Some(id));
+
+        // Raft would never resolve the conflict between their entries, and either may have been acknowledged.
+        let has_second_leader = other.lineage.iter().any(|others| {
+            others.claim.cause == ClaimCause::Election
+                && lineage.elected_in(others.term).is_some_and(|own| own != others.claim.id)
+        });
+
+        // Entries from before the lineage can only be compared by their terms.
+        let has_other_term = other.committed.index == committed_by_both
+            && consensus.position_of(committed_by_both).is_some_and(|mine| mine != other.committed);
+
+        has_forked || has_second_leader || has_other_term
     }
 
     /// A joining member passes through the earlier histories of the log, until it reaches its own addition.
@@ -133,6 +160,9 @@ impl Trust {
         }
         self.refusals.remove(&from);
         self.recall_first_runs(&other);
+        if other.of_receiver.differing_run == own_run {
+            self.begin_doubt(DoubtCause::DifferentData);
+        }
 
         let mine = self.introduction(own, from);
         self.doubt_if_behind(own, &mine, &other);

@@ -6,10 +6,12 @@ use super::Trust;
 use crate::apply::members_after;
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::command::{Action, Command};
+use crate::lineage::Claim;
 use crate::members::{Member, Members};
 use crate::raft::Position;
 use crate::recover::{Found, Loss};
 use crate::seen::HistoryId;
+use crate::stamp::Envelope;
 use crate::state::State;
 use crate::wal::layout::Runs;
 use crate::wal::seal::Tail;
@@ -27,8 +29,10 @@ pub(crate) struct Origin {
     pub former_members: Vec<Member>,
     /// In that case: the last entry of the old cluster in this log.
     pub fork: Option<Position>,
-    /// The last entry that is not empty. If the log has none after the state, that of the state.
+    /// The last entry with a request. If the log has none after the state, that of the state.
     pub last_request: Position,
+    /// The last time in the entries after the state, or 0.
+    pub logged_ms: i64,
     /// Whether nothing has been written since a restore.
     pub is_restored: bool,
     /// The newest run of each member that has begun in the log.
@@ -51,11 +55,13 @@ impl Origin {
     /// Reads the entries that follow `state`, whether or not they are committed.
     pub fn read_log(&mut self, state: &State, entries: &[Entry]) {
         self.last_index = entries.last().map_or(state.applied, |entry| entry.index);
-        let last_request = entries.iter().rfind(|entry| !entry.data.is_empty());
+        let last_request = entries.iter().rfind(|entry| !entry.data.is_empty() && !Claim::is_in(&entry.data));
         self.last_request = match last_request {
             Some(entry) => Position { term: entry.term, index: entry.index },
             None => Position { term: state.applied_term, index: state.applied },
         };
+        let last_time = entries.iter().rev().find_map(|entry| Envelope::split(&entry.data).ok()?.0.time);
+        self.logged_ms = last_time.map_or(0, |time| time.unix_ms);
         self.members = members_after(state, entries);
         self.is_restored = state.seen.epoch(HistoryId::FOUNDER) > 0
             && entries.is_empty()

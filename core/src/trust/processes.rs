@@ -13,6 +13,9 @@ use crate::verdict::{Grounds, Reason, Remedy};
 /// Introductions of 0.1.0 that arrive within this time count as one.
 const PAUSE_NS: u64 = 500_000_000;
 
+/// The same, if they are refused. A process that runs tries again after five seconds.
+const LAST_WORDS_NS: u64 = 4_000_000_000;
+
 /// Limit for the runs of one member that are compared.
 const PROCESSES_MAX: usize = 4;
 
@@ -44,11 +47,12 @@ pub(super) struct FirstMeeting {
     pub last: Position,
 }
 
-/// The time, and the two spans that judge an introduction, in ticks.
+/// The time, and the spans that judge an introduction, in ticks.
 #[derive(Clone, Copy)]
 pub(super) struct Now {
     pub tick: u64,
     pub pause_ticks: u64,
+    pub last_words_ticks: u64,
     pub presence_ticks: u64,
 }
 
@@ -129,6 +133,7 @@ impl Trust {
         Now {
             tick: self.ticks,
             pause_ticks: self.ticks_in(PAUSE_NS),
+            last_words_ticks: self.ticks_in(LAST_WORDS_NS),
             presence_ticks: self.ticks_in(PRESENCE_NS),
         }
     }

@@ -1,20 +1,17 @@
 //! Decides which side stops when members refuse each other.
 
 use super::hearings::Hearing;
-use super::{Own, Trust};
+use super::{Own, Peer, Trust};
 use crate::base::MemberId;
 use crate::introduction::{Introduction, Objection};
 use crate::ledger::DoubtCause;
-use crate::verdict::{Grounds, NextStep, Reason, Refused, Remedy, Verdict};
+use crate::verdict::{Grounds, Named, NextStep, Reason, Refused, Remedy, Verdict};
 
 /// How long a refusal counts. A member that is refused tries again in less than half of this time.
 const REFUSAL_NS: u64 = 12_000_000_000;
 
 /// How long a run gets its echo. On a bad network, its next introduction may take much longer than a refusal counts.
 const HEARING_NS: u64 = 300_000_000_000;
-
-/// Election timeouts without a leader after which a member gives way to a forced cluster.
-const LEADERLESS_ELECTIONS: u64 = 5;
 
 /// The last introduction of a member with which this one exchanges no messages.
 pub(super) struct Refusal {
@@ -30,16 +27,6 @@ struct Outvoting {
     reason: Reason,
     /// Whether it is a majority only with runs that may have ended.
     may_be_late: bool,
-}
-
-impl Refusal {
-    /// Whether the data of the refused member has diverged, and a second member seems to have the same leader.
-    pub fn implicates(&self, second: &Introduction) -> bool {
-        let refused = &self.introduction;
-        let have_leaders = refused.has_leader && second.has_leader;
-        let have_same_leader = have_leaders && refused.term == second.term && refused.voters == second.voters;
-        self.objection == Objection::Diverged && refused.from != second.from && have_same_leader
-    }
 }
 
 impl Trust {
@@ -58,6 +45,15 @@ impl Trust {
             && other.shares_a_run_with(&mine)
             && !self.log_differs_from(own, &other)
             && !hearing.has_outlived_refusal();
+
+        // The one that has committed less accepts the other until it is told of their fork.
+        let is_same_run = |peer: &Peer| peer.latest.runs.current() == other.runs.current();
+        if objection == Objection::Diverged
+            && !may_be_late
+            && self.peers.get(&other.from).is_some_and(is_same_run)
+        {
+            self.peers.remove(&other.from);
+        }
 
         if !may_be_late || !own.is_serving {
             self.refusals.insert(
@@ -87,6 +83,9 @@ impl Trust {
         if let Some(grounds) = self.grounds_of_refusals(own) {
             return Some(Verdict::Stop(grounds));
         }
+        if let Some(verdict) = self.verdict_of_forced_cluster(own) {
+            return Some(verdict);
+        }
 
         let outvotings = self.outvoted_by_claimants(own).chain(self.outvoted_by_own_voters(own));
         let Outvoting { reason, may_be_late } = outvotings.min_by_key(|outvoting| outvoting.may_be_late)?;
@@ -107,30 +106,11 @@ impl Trust {
         let witness = self.refusal_by(|refusal| refusal.objection == Objection::Outdated(self.settings.id));
         let later_run = witness.map(|witness| Reason::LaterRun { witness: Some(self.named(own, witness)) });
         if let Some(reason) = later_run.or_else(|| self.outvoted_founder(own)) {
-            // The next run may meet only members that know less, or none.
-            self.begin_doubt(DoubtCause::Outdated);
-            self.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation = reason.to_string());
-            return Some(Grounds::new(reason, Remedy::Replace));
+            return Some(self.stop_for_good(DoubtCause::Outdated, reason));
         }
 
-        if let Some(witness) = self.refusal_by(|refusal| self.is_displaced_for(own, &refusal.introduction)) {
-            let reason = Reason::Duplicate { witness: self.named(own, witness) };
-            return Some(Grounds::new(reason, Remedy::EndCopy));
-        }
-
-        let forced = self.forced_cluster(own)?;
-        let by = self.named(own, forced);
-        let has_more = !self.is_contained_in(own, &self.refusals[&forced].introduction);
-        let remedy = if has_more { Remedy::Choose(by.clone()) } else { Remedy::Rejoin };
-        Some(Grounds::new(Reason::ForcedOut { by }, remedy))
-    }
-
-    /// Whether a member that this one does not list follows a second leader, together with one whose log differs. Its
-    /// own log may no longer reach back to the difference. If it were accepted, its side could seem to lack a majority.
-    pub(super) fn is_on_refused_side(&self, own: Own<'_>, other: &Introduction) -> bool {
-        let is_listed = own.state.members.get(other.from).is_some();
-        let has_other_leader = own.consensus.hears_leader() && other.term != own.consensus.term();
-        !is_listed && has_other_leader && self.refusal_by(|refusal| refusal.implicates(other)).is_some()
+        let witness = self.refusal_by(|refusal| self.is_displaced_for(own, &refusal.introduction))?;
+        Some(Grounds::new(Reason::Duplicate { witness: self.named(own, witness) }, Remedy::EndCopy))
     }
 
     fn refusal_by(&self, is_meant: impl Fn(&Refusal) -> bool) -> Option<MemberId> {
@@ -188,20 +168,6 @@ impl Trust {
         refusal.objection == Objection::Diverged && is_voter_there && !is_former_member
     }
 
-    /// Members that return after a forced start must not form a second cluster beside one that is in use.
-    fn forced_cluster(&self, own: Own<'_>) -> Option<MemberId> {
-        let is_leaderless = self.leaderless_ticks() >= LEADERLESS_ELECTIONS * self.settings.election_ticks;
-        let is_starting = !own.is_serving && !self.peers.values().any(|peer| peer.latest.has_leader);
-        if !is_leaderless && !is_starting {
-            return None;
-        }
-
-        self.refusal_by(|Refusal { objection, introduction, .. }| {
-            let is_in_use = introduction.has_leader && !introduction.is_unused_founder;
-            *objection == Objection::OtherHistory && is_in_use && self.is_forced_out_by(own, introduction)
-        })
-    }
-
     /// Until the others have a leader, they may be the next to be restored.
     fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Outvoting> {
         let voters: Vec<MemberId> = own.state.members.voters().map(|voter| voter.id).collect();
@@ -226,6 +192,14 @@ impl Trust {
     pub(super) fn foreign_among(&self, members: &[MemberId]) -> impl Iterator<Item = &Refusal> {
         let refusals = members.iter().filter_map(|member| self.refusals.get(member));
         refusals.filter(|refusal| refusal.objection.is_foreign())
+    }
+
+    /// The members that work in another history than this one, while both have a leader.
+    pub fn other_side(&self, own: Own<'_>) -> Vec<Named> {
+        let is_working = |refusal: &&Refusal| {
+            refusal.objection.is_foreign() && refusal.introduction.has_leader && own.consensus.hears_leader()
+        };
+        self.all_named(own, self.refusals.values().filter(is_working).map(|it| it.introduction.from))
     }
 
     /// The refusals that the status reports. An error there makes a member look unhealthy, so one with a leader only

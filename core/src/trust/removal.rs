@@ -50,8 +50,13 @@ impl Trust {
         if introductions().any(|other| other.has_leader && shares_history(other)) {
             return Verdict::default();
         }
-        match witnesses().find(|other| self.is_forced_out_by(own, other) && self.is_contained_in(own, other))
-        {
+        let is_superseded_by = |other: &&Introduction| {
+            let peers = introductions().filter(|peer| shares_history(peer));
+            self.is_forced_out_by(own, other)
+                && self.is_contained_in(own, other)
+                && !self.has_gone_on(own, peers, other)
+        };
+        match witnesses().find(is_superseded_by) {
             Some(forced) => set_aside(Reason::ForcedOut { by: self.named(own, forced.from) }),
             None => Verdict::default(),
         }
@@ -61,29 +66,6 @@ impl Trust {
     fn shares_history(&self, own: Own<'_>, mine: &Introduction, other: &Introduction) -> bool {
         let is_foreign = self.judge(own, other).is_err_and(Objection::is_foreign);
         !is_foreign && (mine.history.and(other.history).is_none() || mine.shares_a_run_with(other))
-    }
-
-    /// Whether the sender belongs to a later history of this member's cluster, which has removed it. That does not
-    /// count if this history has left the sender behind: by removing it, or by serving with another directory of it.
-    pub(super) fn is_forced_out_by(&self, own: Own<'_>, other: &Introduction) -> bool {
-        let mine = self.introduction(own, other.from);
-        let is_later = other.history.unwrap_or_default().count() > mine.history.unwrap_or_default().count();
-        let is_related = mine.history.is_none() || mine.shares_a_run_with(other);
-
-        let has_removed_it = mine.of_receiver.is_removed || self.origin.members.is_removed(other.from);
-        let is_left_behind = has_removed_it || other.lacks_run_known_to(&mine);
-        other.of_receiver.is_removed && is_later && is_related && !is_left_behind
-    }
-
-    /// Whether the sender has forced its cluster from data that has every request of this member's log. Otherwise this
-    /// member may have gone on after a forced start that was a mistake, and only an operator can tell.
-    pub(super) fn is_contained_in(&self, own: Own<'_>, other: &Introduction) -> bool {
-        let Some(history) = self.history(own) else { return true };
-        let is_next = other.history.unwrap_or_default().count() == history.count() + 1;
-        let has_last_run =
-            other.of_receiver.published == self.origin.published_run(own.state, self.settings.id);
-
-        is_next && has_last_run && other.fork.is_some_and(|fork| self.last_request <= fork)
     }
 }
 

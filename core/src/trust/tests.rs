@@ -3,7 +3,7 @@
 use super::hearings::Hearings;
 use super::processes::{Now, Processes};
 use super::{HostReport, Remains};
-use crate::base::{Lsn, MemberId};
+use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::introduction::{Exchange, Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Ledger, Sighting, Skip};
 use crate::raft::Position;
@@ -65,13 +65,14 @@ fn skip_passes_each_known_run_and_survives_in_the_ledger() {
 
         let is_reachable = known < 1 << 46;
         assert_eq!(skip.epoch(run(boot, 0)) > run(known, u64::MAX), is_reachable, "{known}");
-        let ledger = Ledger { skip, fork: (known == 60).then(Position::default), ..Ledger::default() };
+        let fork = (known == 60).then_some(Position { term: Term(2), index: LogIndex(9) });
+        let ledger = Ledger { skip, fork, has_force_flag: known == 50, ..Ledger::default() };
         assert_eq!(Ledger::decode(ledger.encode()), Ok(ledger));
     }
 }
 
 fn now(tick: u64) -> Now {
-    Now { tick, pause_ticks: 5, presence_ticks: 25 }
+    Now { tick, pause_ticks: 5, last_words_ticks: 40, presence_ticks: 25 }
 }
 
 /// `heard`: for the run 1, which serves, and the run 2, the ticks at which a member hears them. Each echoes what the
@@ -148,6 +149,15 @@ fn run_of_the_last_release_shows_life_by_a_pause_between_its_introductions() {
     let old = introduction(OWN, &[1], [0, 0]);
     let alive_at = [10, 11, 11, 21].map(|tick| hearings.on_heard(&old, false, 9, now(tick)).alive_at);
     assert_eq!(alive_at, [0, 0, 0, 3]);
+}
+
+#[test]
+fn refused_run_of_the_last_release_shows_life_only_by_its_next_attempt() {
+    let mut hearings = Hearings::default();
+    let old = introduction(OWN, &[1], [0, 0]);
+    let is_alive =
+        [10, 20, 45, 60].map(|tick| hearings.on_heard(&old, true, 9, now(tick)).has_outlived_refusal());
+    assert_eq!(is_alive, [false, false, false, true]);
 }
 
 #[test]

@@ -35,18 +35,7 @@ impl Trust {
         if missing.is_empty() {
             return NextStep::default();
         }
-        if self.is_in_doubt() && missing.iter().any(|voter| self.works_with_other_log(own, *voter)) {
-            return NextStep { start: Vec::new(), remedy: Some(Remedy::Replace) };
-        }
         NextStep { start: self.all_named(own, missing.iter().copied()), remedy: self.remedy(own, missing) }
-    }
-
-    /// Whether a voter of this member's cluster has another log, and the same leader as one that was accepted. Then
-    /// this member is the odd one, although the log of the accepted one no longer shows it.
-    fn works_with_other_log(&self, own: Own<'_>, voter: MemberId) -> bool {
-        let Some(refusal) = self.refusals.get(&voter) else { return false };
-        let is_of_this_cluster = self.introduction(own, voter).shares_a_run_with(&refusal.introduction);
-        is_of_this_cluster && self.present().any(|accepted| refusal.implicates(accepted))
     }
 
     fn remedy(&self, own: Own<'_>, missing: &[MemberId]) -> Option<Remedy> {
@@ -83,7 +72,7 @@ impl Trust {
     }
 
     fn has_usable_data(&self, member: MemberId) -> bool {
-        self.cause_of(member) != Some(DoubtCause::Outdated)
+        self.cause_of(member) < Some(DoubtCause::Outdated)
     }
 
     /// The member with the most up-to-date log among those that run, learners included. `None`: all are empty.

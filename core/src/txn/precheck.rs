@@ -40,7 +40,7 @@ impl PlanChecker {
         while let Some(step) = self.steps.get(self.next) {
             *work = work.checked_sub(1)?;
             let checked = match step {
-                TxnStep::Range(range) => check_range_revision(range, mvcc.current(), mvcc.compacted()),
+                TxnStep::Range(range) => check_range_revision(range, mvcc, mvcc.current(), mvcc.compacted()),
                 TxnStep::Put(put) => check_put(put, mvcc, leases, self.changes.as_ref()),
                 TxnStep::Enter { .. } | TxnStep::DeleteRange(_) | TxnStep::Leave => Ok(()),
             };
@@ -64,13 +64,16 @@ impl PlanChecker {
 /// compaction. (Outside of a txn, it means the current revision.)
 pub(crate) fn check_range_revision(
     range: &RangeRequest,
+    mvcc: &Mvcc,
     current: Revision,
     compact_revision: Revision,
 ) -> Result<(), Status> {
     match Revision(range.revision) {
         Revision(0) => Ok(()),
         revision if revision > current => Err(Status::FutureRev),
-        revision if revision < compact_revision => Err(Status::Compacted),
+        revision if revision < compact_revision || mvcc.end_of_skip(revision).is_some() => {
+            Err(Status::Compacted)
+        }
         _ => Ok(()),
     }
 }

@@ -76,7 +76,7 @@ impl ReadTxnRun {
                             TxnStep::Leave => outline.leave(),
                             TxnStep::Range(range) => {
                                 let checked =
-                                    check_range_revision(&range, self.revision, self.compact_revision);
+                                    check_range_revision(&range, mvcc, self.revision, self.compact_revision);
                                 if let Err(status) = checked {
                                     self.phase = Phase::Done;
                                     return Some(Err(status));

@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use super::{Awaited, Grounds, Named, NextStep, Reason, Refused, Remedy};
 use crate::ledger::DoubtCause;
 
+const DIFFERENT_DATA: &str = "docs/operate/troubleshooting.md#data-differs-between-members";
 const LOST_MAJORITY: &str = "docs/operate/clustering.md#after-the-loss-of-a-majority";
 const OLD_DIRECTORY: &str = "docs/operate/troubleshooting.md#the-data-directory-is-empty-or-old";
 const TWO_HISTORIES: &str = "docs/operate/troubleshooting.md#members-refuse-each-other";
@@ -13,6 +14,11 @@ const WAITING: &str = "docs/operate/troubleshooting.md#a-member-waits-for-anothe
 impl Display for Grounds {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.reason)?;
+        // Its directory is the right one, so the usual advice would mislead.
+        if self.reason == Reason::DifferentData {
+            let advice = "; while a majority runs without this member, keep its directory, and replace it";
+            return write!(f, "{advice}; see {DIFFERENT_DATA}");
+        }
         if self.next_step == NextStep::default() { Ok(()) } else { write!(f, "; {}", self.next_step) }
     }
 }
@@ -57,6 +63,7 @@ impl Display for Reason {
                 "{} was started with --force-new-cluster, which has removed this member",
                 with_id(by)
             ),
+            Reason::DifferentData => write!(f, "the keys of this member differ from those of a majority"),
             Reason::Removed => write!(f, "the member has been permanently removed from the cluster"),
             Reason::Duplicate { witness } => write!(
                 f,
@@ -79,6 +86,7 @@ fn doubt(own: &Named, cause: DoubtCause) -> String {
         DoubtCause::OlderLog => format!("the data of {own} is older than what another member has seen"),
         DoubtCause::DamagedAppend => format!("the last write in the log of {own} is damaged"),
         DoubtCause::Outdated => format!("the cluster has refused this data directory of {own}"),
+        DoubtCause::DifferentData => format!("the keys of {own} differ from those of a majority"),
     };
     format!("{finding}, so {own} may lack acknowledged writes")
 }
@@ -124,8 +132,8 @@ impl Display for Remedy {
             ),
             Remedy::Force(newest) => write!(
                 f,
-                "start {newest}, which has the newest data that this member has met, with --force-new-cluster; see \
-                 {LOST_MAJORITY}"
+                "start {newest}, which has the newest data that this member has met, with --force-new-cluster, \
+                 after a start without it; see {LOST_MAJORITY}"
             ),
             Remedy::Replace => write!(
                 f,

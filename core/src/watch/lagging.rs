@@ -71,7 +71,9 @@ impl WatchHub {
         let next = watcher.lagging_at();
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
         if next < store.compacted() {
-            self.cancel_compacted(id, store.compacted(), "", term);
+            self.cancel_compacted(id, store.revision_to_resume_at(), "", term);
+        } else if let Some(end) = store.end_of_skip(next) {
+            self.cancel_compacted(id, end, "", term);
         } else if next >= self.position.0 {
             self.try_sync(id, next);
         } else if !self.memory.is_ready(stream) {
@@ -189,7 +191,7 @@ impl WatchHub {
             self.pass.groups.watchers().filter(|id| self.watchers[id].lagging_at() < compact_revision);
         for id in waiting.chain(picked_up).collect::<Vec<_>>() {
             self.pass.groups.leave(id, &self.watchers[&id].key);
-            self.cancel_compacted(id, store.compacted(), "", term);
+            self.cancel_compacted(id, store.revision_to_resume_at(), "", term);
         }
     }
 

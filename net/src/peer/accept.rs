@@ -8,7 +8,7 @@ use futures_util::Stream;
 use holdfast_api::proto::holdfast::peer_server;
 use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
-use holdfast_core::introduction::{Introduction, Objection};
+use holdfast_core::introduction::Introduction;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
@@ -74,13 +74,12 @@ impl PeerService {
             |why: &str| self.shared.report(PeerEvent::Note(PeerNote::Refused { from, why: why.to_owned() }));
         let greeting = self.shared.introductions.meet(from, Some(introduction)).await?;
 
-        if self.shared.is_removed(from) && !greeting.is_stranger {
+        if greeting.is_removed {
             report(SENDER_REMOVED);
             return Err(Status::failed_precondition(REMOVED));
         }
 
-        let objection = greeting.objection.or(greeting.is_stranger.then_some(Objection::Diverged));
-        let why = objection.map(|objection| objection.to_string()).inspect(|why| report(why));
+        let why = greeting.objection.map(|objection| objection.to_string()).inspect(|why| report(why));
         let unreachable = why.map(|why| Unreachable { url: String::new(), why });
         Ok(PeerFrame { unreachable, ..self.shared.hello(from, hello.kind, greeting.introduction) })
     }

@@ -37,8 +37,8 @@ pub struct Meeting {
 pub struct Greeting {
     pub introduction: Bytes,
     pub objection: Option<Objection>,
-    /// Whether the id of that member was removed, but nothing shows that it belongs to this history.
-    pub is_stranger: bool,
+    /// Whether that member belongs to this history, and was removed from it. A stranger with its id gets an objection.
+    pub is_removed: bool,
 }
 
 impl Introductions {

@@ -58,7 +58,9 @@ fn verdict(concern: &Concern) -> Option<pb::WaitVerdict> {
 fn fault(concern: &Concern) -> Option<pb::MemberFault> {
     let kind = match concern {
         Concern::NoLeader | Concern::Waits { .. } | Concern::Alarm(..) => return None,
-        Concern::DiskStalled | Concern::DiffersFromEtcd(_) => member_fault::Kind::Other,
+        Concern::DiskStalled | Concern::DiffersFromEtcd(_) | Concern::DisputedData => {
+            member_fault::Kind::Other
+        }
         Concern::RefusesMember(_) => member_fault::Kind::RefusedMember,
         Concern::DamagedLog(_) => member_fault::Kind::DamagedLog,
     };

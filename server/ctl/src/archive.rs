@@ -24,7 +24,7 @@ use std::thread;
 use bytes::Bytes;
 use holdfast_api::go::system::error_text;
 use holdfast_archive::link::{BaseFile, Link};
-use holdfast_archive::names::{GENERATIONS, LinkName, Name, RESTORES};
+use holdfast_archive::names::{GENERATIONS, LinkName, Name};
 use holdfast_archive::objects::{BaseState, ObjectFault, ObjectReadError, Objects, Visit};
 use holdfast_etcd_files::backup::{CheckError, read_checked};
 use tokio::task::spawn_blocking;
@@ -45,8 +45,7 @@ pub const S3_INSTANCE_CREDENTIALS: Flag<bool> = Flag::bool(
     "without other credentials for S3, ask the metadata service of this machine or container",
 );
 
-/// The object with which a store is tested. It also makes the uploader the owner of this directory, which it could not
-/// read if a restore as root had created it.
+/// The object with which a store is tested.
 const PROBE: &str = "restores/probe";
 
 #[derive(Clone)]
@@ -233,12 +232,8 @@ impl Archive {
 
 impl Objects for Archive {
     fn list(&self) -> Result<Vec<Name>, ObjectReadError> {
-        let mut names = Vec::new();
-        for directory in [GENERATIONS, RESTORES] {
-            let listed = self.store()?.list(directory).map_err(self.failed("list", directory))?;
-            names.extend(listed.iter().filter_map(|path| Name::parse(path)));
-        }
-        Ok(names)
+        let listed = self.store()?.list(GENERATIONS).map_err(self.failed("list", GENERATIONS))?;
+        Ok(listed.iter().filter_map(|path| Name::parse(path)).collect())
     }
 
     fn link(&self, link: LinkName) -> Result<Link, ObjectReadError> {

@@ -274,6 +274,8 @@ impl Endpoints {
         let result = match self.read(serializable).await {
             // A learner refuses linearizable reads of clients. It is healthy if it can serve its own data.
             Err(Status::NotSupportedForLearner) => self.read(true).await,
+            // A restart would not show whose keys are right, so the member counts as alive.
+            Err(Status::Corrupt) if serializable => Ok(()),
             result => result,
         };
         Ok(result?)

@@ -75,7 +75,7 @@ pub struct RepeatFilter {
 impl RepeatFilter {
     /// Records the next entry of the log, and returns whether it has no effect.
     pub fn is_repeat(&mut self, entry: &LogEntry) -> bool {
-        if matches!(entry.command, ModelCommand::Restore(_)) {
+        if matches!(entry.command, ModelCommand::Restore { .. }) {
             *self = RepeatFilter::default();
         }
         let Some(id) = entry.id.filter(|_| !entry.is_from_etcd()) else { return false };

@@ -115,7 +115,7 @@ impl After<'_> {
         let entries = &self.env.history.log[self.before.applied as usize..self.turn.gauges.applied as usize];
         entries
             .iter()
-            .any(|entry| matches!(entry.command, ModelCommand::Member(_) | ModelCommand::Restore(_)))
+            .any(|entry| matches!(entry.command, ModelCommand::Member(_) | ModelCommand::Restore { .. }))
     }
 
     /// Whether inputs wait in the node, so that it may not know of a credit yet.

@@ -96,6 +96,7 @@ pub fn note(m: &str, note: &Note, name: impl Fn(MemberId) -> String) -> Option<S
             format!("{m} receives a snapshot at entry {index} from {}", name(*from))
         }
         Note::SnapshotInstalled { index } => format!("{m} installs the snapshot at entry {index}"),
+        Note::RevisionsSkipped { revision } => format!("{m} skips to revision {revision}"),
         Note::StateVersion { version, .. } => format!("{m} changes to state version {version}"),
         Note::Alarm { member, alarm, is_raised } => {
             let event = if *is_raised { "raised" } else { "disarmed" };

@@ -16,7 +16,7 @@ pub fn hash_of(store: &Store, revision: i64, compact_revision: i64) -> Option<u3
             .any(|other| other.kind != change.kind && other.kv.key == change.kv.key)
     };
     let is_current = |change: &Change, at| store.get(&change.kv.key, at) == Some(&change.kv);
-    let changes = || (2..=revision).flat_map(|main| store.changes(main));
+    let changes = || store.changes_within(2, revision);
     if last.iter().any(is_repeated) {
         return None;
     }

@@ -1,5 +1,7 @@
 //! The model of the whole database. It applies the log entry by entry, and every earlier state stays readable.
 
+mod view;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -7,15 +9,16 @@ use holdfast_core::Status;
 use holdfast_core::base::{KeyRange, LeaseId, MemberId};
 use holdfast_core::internal::command::LeaseCheckpoint;
 use holdfast_core::request::{
-    Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, Member, RangeRequest,
-    Request, RequestOp, Response, Secret, TxnRequest,
+    Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, Member, Request, RequestOp,
+    Response, Secret, TxnRequest,
 };
 
 use super::auth::{Accounts, EntryUser};
 use super::expect::Expected;
 use super::members::{Change, MemberTable};
 use super::store::Store;
-use super::{range, txn};
+use super::txn;
+pub use view::View;
 
 /// One log entry, as the model applies it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,23 +28,48 @@ pub enum ModelCommand {
     /// A membership change.
     Member(Change),
     /// A member publishes its name and its client URLs.
-    Publish { member: MemberId, name: String, client_urls: Vec<String> },
+    Publish {
+        member: MemberId,
+        name: String,
+        client_urls: Vec<String>,
+    },
     /// A write of a client. A lease grant contains the final id and the effective TTL. A change of users contains the
     /// password itself, not its hash.
     Request(Request),
     /// A login whose password was correct at the auth revision of the entry.
-    Login { user: String, token_prefix: Secret },
+    Login {
+        user: String,
+        token_prefix: Secret,
+    },
     /// The lease that entry `granted` created has expired by the clock of the leader of `term`. This has no effect in
     /// an entry of another term, or if the lease does not exist any more.
-    Expire { id: LeaseId, granted: u64, term: u64 },
+    Expire {
+        id: LeaseId,
+        granted: u64,
+        term: u64,
+    },
     /// The remaining TTLs of leases by the clock of the leader of `term`. Clients cannot see them.
-    Checkpoint { term: u64, items: Vec<LeaseCheckpoint> },
+    Checkpoint {
+        term: u64,
+        items: Vec<LeaseCheckpoint>,
+    },
     /// An automatic compaction by the leader.
-    AutoCompaction { revision: i64 },
+    AutoCompaction {
+        revision: i64,
+    },
     /// A member raises the NOSPACE alarm.
     NoSpace(MemberId),
     /// A new cluster with these members is restored from a backup, which has everything except for tokens.
-    Restore(Vec<Member>),
+    /// Earlier releases skip no revisions.
+    Restore {
+        members: Vec<Member>,
+        skips_revisions: bool,
+    },
+    ForcedStart,
+    /// A leader begins with this time on its clock.
+    Election {
+        unix_ms: i64,
+    },
 }
 
 /// The state after a prefix of the log, except for what the store records.
@@ -50,6 +78,7 @@ struct PrefixState {
     revision: i64,
     compact: i64,
     term: u64,
+    awaits_skip: bool,
 }
 
 /// A lease, from the entry that granted it to the entry that ended it.
@@ -91,7 +120,7 @@ pub type Alarms = BTreeSet<(MemberId, Alarm)>;
 
 impl Default for Model {
     fn default() -> Model {
-        let start = PrefixState { revision: 1, compact: -1, term: 0 };
+        let start = PrefixState { revision: 1, compact: -1, term: 0, awaits_skip: false };
         Model {
             store: Store::default(),
             states: vec![start],
@@ -136,7 +165,18 @@ impl Model {
                 self.alarms.push((position, alarms));
                 None
             }
-            ModelCommand::Restore(members) => {
+            ModelCommand::ForcedStart => {
+                state.awaits_skip = true;
+                None
+            }
+            ModelCommand::Election { unix_ms } => {
+                if std::mem::take(&mut state.awaits_skip) {
+                    self.store.skip_revisions(*unix_ms);
+                }
+                None
+            }
+            ModelCommand::Restore { members, skips_revisions } => {
+                state.awaits_skip = *skips_revisions;
                 self.member_tables.push((position, MemberTable::of(members)));
                 self.tokens.iter_mut().for_each(|period| period.until = period.until.min(position));
                 None
@@ -398,130 +438,6 @@ impl Model {
         let first = self.states.partition_point(|state| state.revision < revision);
         let end = self.states.partition_point(|state| state.revision <= revision);
         (first < end).then(|| (first, end - 1))
-    }
-}
-
-/// The database at one position.
-#[derive(Clone, Copy)]
-pub struct View<'a> {
-    model: &'a Model,
-    pub position: usize,
-    state: PrefixState,
-}
-
-impl View<'_> {
-    pub fn revision(&self) -> i64 {
-        self.state.revision
-    }
-
-    pub fn compact_revision(&self) -> i64 {
-        self.state.compact
-    }
-
-    /// Whether some compaction so far was at exactly this revision.
-    pub fn was_compacted_at(&self, revision: i64) -> bool {
-        let states = &self.model.states[..=self.position];
-        let first = states.partition_point(|state| state.compact < revision);
-        states.get(first).is_some_and(|state| state.compact == revision)
-    }
-
-    pub fn header(&self) -> Header {
-        Header { revision: self.state.revision, raft_term: self.state.term }
-    }
-
-    /// The membership at this position.
-    pub fn member_table(&self) -> &MemberTable {
-        let tables = &self.model.member_tables;
-        let end = tables.partition_point(|(from, _)| *from <= self.position);
-        &tables[end - 1].1
-    }
-
-    /// The alarms at this position.
-    pub fn alarms(&self) -> &Alarms {
-        let alarms = &self.model.alarms;
-        let end = alarms.partition_point(|(from, _)| *from <= self.position);
-        &alarms[end - 1].1
-    }
-
-    /// Users and roles at this position.
-    pub fn accounts(&self) -> &Accounts {
-        self.model.accounts_at(self.position)
-    }
-
-    /// The status that refuses a user's request for lack of permissions; `None`: it is allowed.
-    pub fn refusal(&self, by: &EntryUser, request: &Request) -> Option<Status> {
-        let accounts = self.accounts();
-        let keys_of = |id: LeaseId| self.keys_of_lease(id);
-        let refused = accounts.refusal(by, request, &keys_of);
-        let leases = match request {
-            // The response contains all leases, so the user must be allowed to read the keys of all of them.
-            Request::LeaseLeases if accounts.is_enabled && refused.is_none() => self.leases(),
-            _ => Vec::new(),
-        };
-        refused.or_else(|| {
-            let of_lease = |id| accounts.refusal(by, &Request::LeaseTimeToLive { id, keys: true }, &keys_of);
-            leases.into_iter().find_map(of_lease)
-        })
-    }
-
-    /// TTL of a lease; `None` if there is no such lease.
-    pub fn lease(&self, id: LeaseId) -> Option<i64> {
-        self.lease_period(id).map(|period| period.ttl)
-    }
-
-    /// The position at which the existing lease with this id was granted.
-    pub fn lease_granted_at(&self, id: LeaseId) -> Option<usize> {
-        self.lease_period(id).map(|period| period.from)
-    }
-
-    fn lease_period(&self, id: LeaseId) -> Option<&LeasePeriod> {
-        let periods = self.model.leases.get(&id)?;
-        periods.iter().find(|period| period.from <= self.position && self.position < period.until)
-    }
-
-    pub fn leases(&self) -> Vec<LeaseId> {
-        self.model.leases.keys().copied().filter(|id| self.lease(*id).is_some()).collect()
-    }
-
-    /// Keys that are attached to a lease, ascending.
-    pub fn keys_of_lease(&self, id: LeaseId) -> Vec<bytes::Bytes> {
-        match self.lease(id) {
-            Some(_) => keys_of_lease(&self.model.store, self.state.revision, id),
-            None => Vec::new(),
-        }
-    }
-
-    fn with_context<T>(&self, call: impl FnOnce(&txn::TxnContext) -> T) -> T {
-        let has_lease = |id: LeaseId| self.lease(id).is_some();
-        call(&txn::TxnContext {
-            compact: self.state.compact,
-            has_lease: &has_lease,
-            revision: self.state.revision,
-        })
-    }
-
-    /// The expected response to a range request.
-    pub fn range(&self, request: &RangeRequest) -> Expected {
-        if let Err(status) = self.with_context(|context| txn::check_revision(context, request.revision)) {
-            return Expected::refusal(status);
-        }
-        let at = if request.revision > 0 { request.revision } else { self.state.revision };
-        let (response, pool) = range::evaluate(&self.model.store, request, at);
-        let result = Ok(Response::Range(range::with_header(response, self.header())));
-        Expected { result, pools: vec![pool] }
-    }
-
-    /// The expected response to a read-only transaction.
-    pub fn read_txn(&self, request: &TxnRequest) -> Expected {
-        let store = &self.model.store;
-        let path = txn::Path::choose(store, self.state.revision, request);
-        let checked = self.with_context(|context| txn::precheck(store, context, &path, &mut Vec::new()));
-        if let Err(status) = checked {
-            return Expected::refusal(status);
-        }
-        let mut pools = Vec::new();
-        let response = txn::execute_reads(store, &path, self.state.revision, &mut pools);
-        with_header(Expected { result: Ok(Response::Txn(response)), pools }, self.header())
     }
 }
 

@@ -19,8 +19,10 @@ pub struct Change {
 pub struct Store {
     /// Changes of each key, oldest first.
     by_key: BTreeMap<Key, Vec<Change>>,
-    /// Changes of each revision from 2 on, in the order they were made.
-    by_revision: Vec<Vec<Change>>,
+    /// Changes of each revision, in the order they were made.
+    by_revision: BTreeMap<i64, Vec<Change>>,
+    /// The revision to which the last restore or forced start has skipped, or 0.
+    skipped_to: i64,
     /// Changes of the revision in progress.
     open: Vec<Change>,
 }
@@ -28,7 +30,28 @@ pub struct Store {
 impl Store {
     /// The newest finished revision; an empty store has revision 1.
     pub fn revision(&self) -> i64 {
-        1 + self.by_revision.len() as i64
+        self.by_revision.last_key_value().map_or(1, |(revision, _)| *revision).max(self.skipped_to)
+    }
+
+    /// Source: docs/operate/backup.md, "Revisions after a restore".
+    pub fn skip_revisions(&mut self, unix_ms: i64) {
+        const STEP: i64 = 1_000_000_000_000;
+        let now_us = unix_ms * 1000;
+        self.skipped_to =
+            if now_us > self.revision() { now_us } else { self.revision() + STEP + now_us % STEP };
+    }
+
+    /// If a revision before `current` was skipped: the one from which the store has continued.
+    pub fn end_of_skip(&self, revision: i64, current: i64) -> Option<i64> {
+        let next = self.by_revision.range(revision..).next().map_or(i64::MAX, |(next, _)| *next);
+        let end = current.min(next - 1);
+        (2..end).contains(&revision).then_some(end)
+    }
+
+    /// The changes of all finished revisions from `first` to `last`.
+    pub fn changes_within(&self, first: i64, last: i64) -> impl Iterator<Item = &Change> {
+        let revisions = self.by_revision.range(first..).take_while(move |(revision, _)| **revision <= last);
+        revisions.flat_map(|(_, changes)| changes)
     }
 
     /// The revision at which a read includes the changes of the revision in progress.
@@ -66,14 +89,14 @@ impl Store {
     /// Finishes the revision in progress. Without a change there is no new revision.
     pub fn finish(&mut self) {
         if !self.open.is_empty() {
-            self.by_revision.push(std::mem::take(&mut self.open));
+            self.by_revision.insert(self.revision() + 1, std::mem::take(&mut self.open));
         }
     }
 
     /// Removes the newest finished revision.
     pub fn remove_last(&mut self) {
         assert!(self.open.is_empty(), "only finished revisions can be removed");
-        for change in self.by_revision.pop().expect("there is a revision to remove") {
+        for change in self.by_revision.pop_last().expect("there is a revision to remove").1 {
             let changes = self.by_key.get_mut(&change.kv.key).expect("its key has changes");
             changes.pop();
             if changes.is_empty() {
@@ -97,7 +120,7 @@ impl Store {
 
     /// Changes of one finished revision, in the order they were made; none if there is no such revision.
     pub fn changes(&self, revision: i64) -> &[Change] {
-        usize::try_from(revision - 2).ok().and_then(|i| self.by_revision.get(i)).map_or(&[], |c| c)
+        self.by_revision.get(&revision).map_or(&[], |changes| changes)
     }
 }
 

@@ -14,6 +14,7 @@ use super::store::Store;
 
 /// The state besides the store that the checks before execution use.
 pub struct TxnContext<'a> {
+    pub store: &'a Store,
     pub compact: i64,
     pub has_lease: &'a dyn Fn(LeaseId) -> bool,
     /// The newest revision before the transaction begins.
@@ -116,7 +117,7 @@ pub fn check_revision(context: &TxnContext, revision: i64) -> Result<(), Status>
         Ok(())
     } else if revision > context.revision {
         Err(Status::FutureRev)
-    } else if revision < context.compact {
+    } else if revision < context.compact || context.store.end_of_skip(revision, context.revision).is_some() {
         Err(Status::Compacted)
     } else {
         Ok(())

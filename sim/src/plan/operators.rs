@@ -9,4 +9,6 @@ pub struct OperatorPlan {
     pub restore_every_ns: u64,
     /// Mean time between two forced starts; 0: none.
     pub force_every_ns: u64,
+    /// Whether these two get `--keep-revisions`.
+    pub keeps_revisions: bool,
 }

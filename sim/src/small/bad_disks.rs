@@ -4,6 +4,7 @@
 mod advice;
 pub(super) mod beyond;
 mod combination;
+mod far_apart;
 mod hosts;
 mod mishap;
 mod operator;

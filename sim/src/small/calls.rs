@@ -1,7 +1,7 @@
 //! The requests of a small world, as their clients see them. The history has what the nodes have seen.
 
 use bytes::Bytes;
-use holdfast_core::boundary::UNREAD_NS;
+use holdfast_core::boundary::{Note, UNREAD_NS};
 use holdfast_core::request::{
     CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
@@ -291,7 +291,17 @@ impl Cluster {
     /// Compacts all history that clients know of, and waits until a member has removed it.
     pub fn compact(&mut self, m: usize) -> Outcome {
         let revision = self.calls.revision;
-        let result = self.call(m, Request::Compact(CompactRequest { revision, physical: true }))?;
+        let request = Request::Compact(CompactRequest { revision, physical: true });
+        let sent_ns = self.now_ns();
+        let mut result = self.call(m, request.clone())?;
+
+        // guarantees.md: "A member reports a timeout at once if a snapshot has skipped the write."
+        let is_skipped = self
+            .notes(sent_ns)
+            .any(|(report, note)| report.member == m && matches!(note, Note::SnapshotInstalled { .. }));
+        if is_skipped && result == Err(Status::TimeoutDueToConnectionLost) {
+            result = self.call(m, request)?;
+        }
 
         let is_compacted = matches!(result, Ok(_) | Err(Status::Compacted));
         require!("expect", "small-compacts", is_compacted, "m{m} answers a compaction with {result:?}");

@@ -152,6 +152,10 @@ impl World {
         if self.checks.is_forced(m) {
             // It would apply unflushed entries, which the checks take as committed although no client sees them.
             self.machines[m].disk.lose_power();
+            // The operator wants the flag to act, also if it has been set since the last forced start.
+            if self.options(m).ignores_force() {
+                self.machines[m].directory.ledger = None;
+            }
         }
         damage_at_rest(&mut self.env, &mut self.machines, m);
         let recovered = match recover_disk(&self.machines[m].disk, self.env.plan.member(m).state_version) {
@@ -462,6 +466,8 @@ impl World {
                 imitates_etcd: member.runs_etcd,
                 records_proposals: true,
             },
+            has_force_flag: self.machines[m].flags.is_forced,
+            keeps_revisions: plan.operators.keeps_revisions,
             objection_wait_ns: plan.settings.objection_wait_ns,
             ..Options::default()
         }

@@ -7,8 +7,9 @@ use holdfast_core::base::{LogIndex, Term};
 use holdfast_core::internal::backup::{Backup, Restore, whole_history};
 use holdfast_core::internal::conf::ConfCommand;
 use holdfast_core::internal::driver::{ReliableDisk, Setup};
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::snapshot::StateEncoder;
-use holdfast_core::internal::state::State;
+use holdfast_core::internal::state::{LINEAGE_SINCE, State};
 use holdfast_core::request::Member;
 use holdfast_core::storage::checkpoint::Checkpoints;
 use holdfast_core::storage::wal::{EntryKind, HardState, Identity, Layout, LogResume};
@@ -40,6 +41,7 @@ impl World {
             let learner = members.iter().find(|m| !self.checks.configs.voters().contains(m));
             let survivor = *learner.unwrap_or_else(|| self.env.random.faults.pick(&members));
             self.force_new_cluster(survivor).expect("its log has every entry");
+            self.upgrade_forced_member(survivor);
         }
         self.env.schedule_fault(self.env.plan.operators.force_every_ns, Event::ForcedStart);
     }
@@ -90,7 +92,9 @@ impl World {
         let members: Vec<Member> =
             self.checks.configs.member_table().list().into_iter().map(as_new).collect();
         let process = self.machines[source].process.as_ref().expect("it has applied entries");
-        let state = restored(process.node.state(), members.clone());
+        let numbering =
+            if self.env.plan.operators.keeps_revisions { Numbering::Continues } else { Numbering::Skips };
+        let state = restored(process.node.state(), members.clone(), numbering);
         self.checks.on_restore(&mut self.env, &self.machines, source, members.clone());
         for m in 0..self.machines.announced_count {
             self.destroy(m, "for a restore");
@@ -160,17 +164,20 @@ pub fn restored_disk(identity: Identity, state: &State, rng: &mut Rng) -> SimDis
 
 /// The state of a cluster that is restored from a backup of `state`. The restore counts as an entry of the history, so
 /// the index is one higher than in a real one.
-pub fn restored(state: &State, members: Vec<Member>) -> State {
+pub fn restored(state: &State, members: Vec<Member>, numbering: Numbering) -> State {
     let backup = Backup { index: LogIndex(state.applied.0 + 1), ..Backup::of(state) };
-    let restored = with_history(Restore::begin(backup, members).expect("the state is valid"), state);
+    let restore = with_history(Restore::begin(backup, members).expect("the state is valid"), state);
+    // The operator uses the oldest release that a member may run.
+    let restored =
+        if state.version >= LINEAGE_SINCE { restore.found_cluster(numbering) } else { restore.finish() };
     assert_eq!(restored.applied_term, Term(state.applied_term.0 + 1), "a restore begins a new term");
     restored
 }
 
-/// Finishes a restore with the history of `state`, which is read in chunks as a client does.
-pub(crate) fn with_history(mut restore: Restore, state: &State) -> State {
+/// Continues a restore with the history of `state`, which is read in chunks as a client does.
+pub(crate) fn with_history(mut restore: Restore, state: &State) -> Restore {
     for record in whole_history(&state.kv, &Backup::of(state)).flatten() {
         restore.record(record).expect("the state is valid");
     }
-    restore.finish()
+    restore
 }

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::Note;
+use holdfast_core::internal::lineage::ClaimCause;
 use holdfast_core::internal::seen::HistoryId;
 use holdfast_core::internal::state::State;
 use holdfast_core::request::Credentials;
@@ -21,6 +22,7 @@ use holdfast_scenarios::{Down, RequestOutcome};
 use self::machine::Machine;
 use super::World;
 use super::event::Event;
+use super::machines::journal::START_MS;
 use crate::plan::MS;
 use crate::record::{Class, append_frames};
 
@@ -71,7 +73,7 @@ pub struct ForkStart {
     pub member: usize,
     /// The newest revision of the old cluster when the member left it.
     pub old_revision: i64,
-    /// When it began to serve clients, and its revision then.
+    /// When it began to serve clients, and the last revision that it has taken over.
     pub served: Option<(u64, i64)>,
 }
 
@@ -155,6 +157,7 @@ impl World {
     fn take_forked_turn(&mut self, m: usize) {
         let is_awake = self.is_awake(m);
         let passed_ns = (TURN_NS as f64 * self.env.plan.member(m).clock_rate) as u64;
+        let wall_ms = START_MS + self.machines[m].wall_ms(&self.env);
         let forked = self.forked(m);
         forked.clock = forked.clock.plus_ns(passed_ns);
         if !is_awake {
@@ -165,7 +168,7 @@ impl World {
         if has_tick {
             forked.next_tick = forked.clock.plus_ns(forked.machine.setup.config.heartbeat_ns);
         }
-        for effect in forked.machine.take_turn(forked.clock, has_tick) {
+        for effect in forked.machine.take_turn(forked.clock, wall_ms, has_tick) {
             self.perform_forked(m, effect);
         }
     }
@@ -193,7 +196,8 @@ impl World {
             }
             Effect::Note(Note::Published { .. }) => {
                 self.forked(m).machine.setup.is_forced = false;
-                let served = self.node(m).map(|node| (self.env.clock.now_ns, node.state().kv.revision()));
+                let served =
+                    self.node(m).map(|node| (self.env.clock.now_ns, founding_revision(node.state())));
                 let start = self.forks.record.starts.iter_mut().rfind(|start| start.member == m);
                 start.into_iter().for_each(|start| start.served = start.served.or(served));
             }
@@ -338,4 +342,10 @@ impl World {
             request.outcome = Some((self.env.clock.now_ns, outcome));
         }
     }
+}
+
+/// The revision before a restore or a forced start has skipped any.
+fn founding_revision(state: &State) -> i64 {
+    let founding = state.lineage.iter().rfind(|leadership| leadership.claim.cause != ClaimCause::Election);
+    founding.map_or(state.kv.revision(), |founding| founding.revision.0)
 }

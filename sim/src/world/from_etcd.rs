@@ -166,5 +166,5 @@ impl World {
 /// Passes a state through what etcd's database contains of it.
 fn converted(database: &State) -> State {
     let restore = Restore::from_etcd(Backup::of(database), database.versions.cluster);
-    with_history(restore.expect("the state is valid"), database)
+    with_history(restore.expect("the state is valid"), database).finish()
 }

@@ -27,7 +27,7 @@ impl World {
         } else {
             STATE_VERSION
         };
-        if !self.runs_release(m, version) {
+        if !self.runs_release(m, version) && !self.checks.is_forced(m) {
             self.change_release(m, version);
         }
         self.env.schedule_fault(self.env.plan.releases.every_ns, Event::Release);
@@ -51,6 +51,14 @@ impl World {
         self.env.plan.member_mut(m).state_version = state_version;
         self.env.plan.member_mut(m).runs_etcd = false;
         self.end_run(m, false, "to change its release");
+    }
+
+    /// The checks take forced entries as committed before they are flushed, and releases differ in these entries. So a
+    /// forced member gets the newest release before its start, and keeps it until its entries are on the disk.
+    pub(super) fn upgrade_forced_member(&mut self, m: usize) {
+        if !self.env.plan.member(m).runs_etcd && !self.runs_release(m, STATE_VERSION) {
+            self.change_release(m, STATE_VERSION);
+        }
     }
 
     /// Upgrades all members to the newest release.

@@ -408,6 +408,7 @@ fn is_crash_point(effect: &Effect) -> bool {
                 | Note::Doubting(_)
                 | Note::DoubtEnded { .. }
                 | Note::LogRepaired
+                | Note::RevisionsSkipped { .. }
         ),
         _ => true,
     }

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 use holdfast_archive::link::ArchivedMoment;
 use holdfast_archive::names::Name;
 use holdfast_archive::replay::Goal;
-use holdfast_archive::reservations::Claim;
 use holdfast_archive::restore::Restored;
 use holdfast_archive::uploader::{UploadInput, UploadSettings, Uploader};
-use holdfast_core::base::KeyRange;
+use holdfast_core::base::{KeyRange, Revision};
+use holdfast_core::internal::lineage::revision_after_skip;
 use holdfast_sim::rng::Rng;
 
 use super::cluster::Cluster;
@@ -246,7 +246,7 @@ impl World {
         self.marks.insert("restore");
         let mut revision = restored.moment.revision;
         if self.rng.chance(0.5) {
-            revision = self.restore_members();
+            revision = revision_after_skip(Revision(revision), self.unix_ms()).0;
             assert!(
                 self.clusters.iter().all(|cluster| cluster.revision < revision),
                 "{revision} was used before"
@@ -255,32 +255,9 @@ impl World {
         Cluster::restored(id, self.unix_ms(), restored, revision)
     }
 
-    /// Restores three members in any order and several times, between trials with other flags. Returns their revision.
-    fn restore_members(&mut self) -> i64 {
-        let own_cluster = self.surroundings.next();
-        let mut catalog = self.catalog();
-        let mut revisions = BTreeSet::new();
-
-        for attempt in 0..self.surroundings.between(1, 10) {
-            let is_trial = attempt > 0 && self.surroundings.chance(0.3);
-            let member = self.surroundings.below(3);
-            let other_members = (0..3).filter(|other| *other != member).collect();
-            let (reservation, _) =
-                catalog.reserve(&Claim { cluster: own_cluster ^ u64::from(is_trial), member, other_members });
-
-            catalog.reservations.insert(reservation);
-            self.store.objects.insert(Name::Reservation(reservation), Object::Bytes("".into()));
-            revisions.extend((!is_trial).then_some(reservation.revision));
-        }
-
-        assert_eq!(revisions.len(), 1, "the members disagree: {revisions:?}");
-        revisions.pop_first().expect("there is one")
-    }
-
     fn damage(&mut self) {
         let before = self.catalog();
-        let names = self.store.objects.keys().filter(|name| !matches!(name, Name::Reservation(_)));
-        let names: Vec<Name> = names.copied().collect();
+        let names: Vec<Name> = self.store.objects.keys().copied().collect();
         if names.is_empty() {
             return;
         }

@@ -9,6 +9,7 @@ use std::ops::Range;
 use holdfast_core::base::LeaseId;
 use holdfast_core::internal::command::{Action, Command};
 use holdfast_core::internal::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::internal::lineage::Claim;
 use holdfast_core::internal::seen::HistoryId;
 use holdfast_core::storage::wal::EntryKind;
 use holdfast_incident::words::printable;
@@ -266,6 +267,7 @@ fn entry_facts(output: &RunOutput, views: &MemberViews) -> Vec<EntryFact> {
 fn entry_text(output: &RunOutput, entry: &EntryView) -> String {
     let decoded = match entry.kind {
         EntryKind::Normal if entry.data.is_empty() => Ok("a term begins".to_owned()),
+        EntryKind::Normal if Claim::is_in(&entry.data) => Ok("a leadership begins".to_owned()),
         EntryKind::Normal => {
             Command::decode_entry(entry.data.clone()).map(|(command, _)| match command.action {
                 _ if command.header.id.member == HistoryId::FOUNDER => "a new cluster begins".to_owned(),

@@ -25,7 +25,7 @@ fn split_brain_is_described_in_order() {
             "answers put owner = alice: ok, revision 3",
             "is started with --force-new-cluster",
             "leads a cluster of its own",
-            "`put owner = bob` returns `ok` at revision 3",
+            "`put owner = bob` returns `ok` at revision 18000000",
             "the partition ends",
             "answers get owner: owner = alice, revision 3",
         ],

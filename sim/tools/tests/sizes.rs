@@ -22,14 +22,7 @@ const CONSTANTS: [(&str, &[&str]); 18] = [
     ),
     (
         "It bounds what members tell and keep of each other.",
-        &[
-            "DISTANCE_MAX",
-            "EARLIER_RUNS_MAX",
-            "FINGERPRINTS_MAX",
-            "PROCESSES_MAX",
-            "RUNS_MAX",
-            "UNKNOWN_MEMBERS_MAX",
-        ],
+        &["EARLIER_RUNS_MAX", "LEADERSHIPS_MAX", "PROCESSES_MAX", "RUNS_MAX", "UNKNOWN_MEMBERS_MAX"],
     ),
     (
         "All members must agree on it, since it decides which stamps they keep. Their own tests exceed it.",

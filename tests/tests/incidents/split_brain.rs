@@ -90,7 +90,7 @@ fn member_that_was_forced_into_a_new_cluster_is_found() {
     check_newest(&cluster.endpoints()[2..], 1);
 }
 
-/// Follows the advice for `permanently removed from the cluster` in docs/operate/troubleshooting.md.
+/// Follows the advice for `was started with --force-new-cluster` in docs/operate/troubleshooting.md.
 #[test]
 fn majority_that_a_forced_member_has_stopped_returns_with_its_data() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
@@ -106,8 +106,8 @@ fn majority_that_a_forced_member_has_stopped_returns_with_its_data() {
     ctl(forced, &["put", "k", "of the forced member"]);
     for member in [&mut *first, &mut *second] {
         member.spawn();
-        member.wait_end();
-        assert!(member.log().contains("permanently removed from the cluster"), "{}", member.log_tail());
+        assert!(!member.wait_end().success());
+        assert!(member.log().contains("was started with --force-new-cluster"), "{}", member.log_tail());
     }
     forced.terminate();
     first.spawn();

@@ -164,7 +164,8 @@ fn runbooks_of_alerts_exist() {
         let (page, heading) = runbook.split_once('#').expect("a page and a heading");
         let text = read(page.strip_prefix("docs/").expect("a page of the docs"));
         let headings = text.lines().filter_map(|line| line.strip_prefix("## "));
-        let mut headings = headings.map(|text| text.to_lowercase().replace([',', ':'], "").replace(' ', "-"));
+        let mut headings =
+            headings.map(|text| text.to_lowercase().replace([',', ':', '.'], "").replace(' ', "-"));
         assert!(headings.any(|found| found == heading), "{runbook}");
     }
 }

@@ -76,7 +76,7 @@ fn restore_can_be_pasted_twice_with_a_wal_dir() {
         .before("stop $n", [commands("etcdctl put only in-the-old-directories", "OK")])
         .again(&plan)
         .then("holdfastutl snapshot status m1.etcd.old --source-wal-dir m1.wal.old -w fields", "\"Keys\" : 2")
-        .then(r#"[ -L m1.etcd/member/wal ] && holdfastutl snapshot status rescued.etcd | grep ', 1000000003, '"#, "")
+        .then(r#"[ -L m1.etcd/member/wal ] && holdfastutl snapshot status rescued.etcd | grep ', 3, '"#, "")
         .check();
 }
 

@@ -36,7 +36,7 @@ fn directory_of_a_stopped_member_is_read_like_its_snapshot() {
     for path in ["data", "data/member", "data/member/snap/db"] {
         assert_eq!(summary(&bench, path), summary(&bench, "s.db"), "{path}");
     }
-    let mut restored = bench.restore(&bench.utl, "data/member/snap/db", Program::holdfast(), &[]);
+    let mut restored = bench.restore(&bench.utl, "data/member/snap/db", Program::holdfast(), KEEP);
     assert_eq!(listing(&bench, "data"), before);
     restored.spawn();
     restored.wait_ready();

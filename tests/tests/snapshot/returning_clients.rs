@@ -119,8 +119,17 @@ async fn assert_lease_is_gone(client: &mut Client, lease: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_begins_again_on_each_member_after_a_plain_restore() {
+    assert_client_begins_again(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_begins_again_on_each_member_after_a_restore_with_a_raised_revision() {
-    let (mut cluster, remains) = restored(3, &[], &["--bump-revision=1000", "--mark-compacted"]).await;
+    assert_client_begins_again(&["--bump-revision=1000", "--mark-compacted"]).await;
+}
+
+async fn assert_client_begins_again(restore_flags: &[&str]) {
+    let (mut cluster, remains) = restored(3, &[], restore_flags).await;
     cluster.start_all();
     for member in &cluster.members {
         assert_token_is_refused(member, &remains).await;
@@ -132,6 +141,7 @@ async fn client_begins_again_on_each_member_after_a_restore_with_a_raised_revisi
         assert!(watch.next().await.created);
         let end = watch.next().await;
         assert!(end.canceled && end.compact_revision > remains.revision, "{end:?}");
+        assert!(put(&mut client, 0).await.expect("served") > remains.revision);
     }
 }
 
@@ -152,7 +162,7 @@ async fn signed_token_and_watch_continue_after_a_restore_that_keeps_the_revision
     let secret = scratch.path().join("secret");
     fs::write(&secret, "shared secret").expect("scratch is writable");
     let signed = format!("--auth-token=jwt,priv-key={},sign-method=HS256,ttl=1h", secret.display());
-    let (mut cluster, remains) = restored(1, &[&signed], &[]).await;
+    let (mut cluster, remains) = restored(1, &[&signed], &["--keep-revisions"]).await;
     cluster.start_all();
 
     let mut client = Client { token: Some(remains.token), ..Client::new(&cluster.members[0].endpoint()) };

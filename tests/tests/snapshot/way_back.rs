@@ -96,11 +96,16 @@ fn raised_revision_survives_backups_and_restores_by_both_programs() {
     let ours = (Program::holdfast(), bench.utl.clone());
     let Some(theirs) = or_skip(release(VERSION)) else { return };
     let mut revision = 4;
-    for ((program, tool), flags) in
-        [(&ours, &BUMP[..]), (&theirs, &BUMP), (&ours, &[]), (&theirs, &BUMP), (&ours, &BUMP), (&theirs, &[])]
-    {
+    for ((program, tool), flags) in [
+        (&ours, &BUMP[..]),
+        (&theirs, &BUMP),
+        (&ours, KEEP),
+        (&theirs, &BUMP),
+        (&ours, &BUMP),
+        (&theirs, &[]),
+    ] {
         let mut restored = bench.restore(tool, "s.db", program.clone(), flags);
-        revision += if flags.is_empty() { 0 } else { 1000 };
+        revision += if flags == BUMP { 1000 } else { 0 };
         restored.spawn();
         restored.wait_ready();
         bench.run_holdfastctl(&restored, "snapshot save s.db");

@@ -23,6 +23,8 @@ pub struct Context {
     unconfirmed_steps: Vec<ClockStep>,
     /// How often the store has refused a link or a base since the last connection began.
     pub refused_write_count: u64,
+    /// Whether a watch has left out revisions. The cluster may repeat the last ones, and still be another one.
+    pub has_met_gap: bool,
     /// Damage that was seen only once.
     suspicions: BTreeSet<DamagedObject>,
     effects: Vec<UploadEffect>,
@@ -54,6 +56,7 @@ impl Context {
             clock_steps: Vec::new(),
             unconfirmed_steps: Vec::new(),
             refused_write_count: 0,
+            has_met_gap: false,
             suspicions: BTreeSet::new(),
             effects: Vec::new(),
             retries: Vec::new(),

@@ -147,7 +147,7 @@ impl ArchiveOpening {
             self.begin_generation(reading.cluster_id, reason);
         }
         let cursor = &self.head.summary.cursor;
-        self.stage = match cursor.rewound() {
+        self.stage = match cursor.rewound().filter(|_| !context.has_met_gap) {
             Some(rewound) => Stage::Repeating(Buffer::watch(context, cursor.clone(), Some(rewound))),
             None => Stage::NeedsSnapshot,
         };
@@ -176,6 +176,7 @@ impl ArchiveOpening {
     }
 
     fn on_compared(&mut self, context: &mut Context, continuity: Continuity, base: NewBase) -> Phase {
+        context.has_met_gap = false;
         let summary = &self.head.summary;
         // The changes of an open revision were not compared, so they cannot be continued.
         if continuity == Continuity::Seamless && !summary.cursor.is_open {

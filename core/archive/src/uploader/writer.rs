@@ -111,6 +111,7 @@ impl LinkWriter {
             (UploadInput::Sampled(reading), _) => self.sampler.on_reading(context, reading),
             (UploadInput::Events { kvs, is_fragment }, _) => {
                 if self.buffer.on_events(context, kvs, is_fragment).is_err() {
+                    context.has_met_gap = true;
                     self.on_watch_lost(context);
                 }
             }

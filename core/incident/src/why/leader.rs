@@ -20,7 +20,7 @@ const RETURNS_MS_MAX: i64 = 3_600_000;
 
 /// The time in which one member has led.
 #[derive(Clone, Copy, Debug)]
-pub struct Leadership {
+pub struct SeenLeadership {
     pub member: Id,
     term: u64,
     pub from_ms: i64,
@@ -50,8 +50,8 @@ struct Departure {
 }
 
 /// All leaderships that any member knows of, by term.
-pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
-    let mut by_term: BTreeMap<u64, Leadership> = BTreeMap::new();
+pub fn leaderships(incident: &Incident) -> Vec<SeenLeadership> {
+    let mut by_term: BTreeMap<u64, SeenLeadership> = BTreeMap::new();
     // For each term, the members that have followed its leader, and when they have last stopped to.
     let mut left: BTreeMap<u64, BTreeMap<Id, Departure>> = BTreeMap::new();
     for timeline in &incident.timelines {
@@ -68,7 +68,7 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
                     .insert(timeline.member, Departure { at_ms: *at_ms, by_own_end });
             }
             if let Event::Leader { term, leader: Some(member) } = *event {
-                let new = Leadership { member, term, from_ms: *at_ms, until_ms: ONGOING, end: End::Seen };
+                let new = SeenLeadership { member, term, from_ms: *at_ms, until_ms: ONGOING, end: End::Seen };
                 let known = by_term.entry(term).or_insert(new);
                 known.from_ms = known.from_ms.min(*at_ms);
                 left.entry(term)
@@ -78,10 +78,10 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
             }
         }
     }
-    let mut all: Vec<Leadership> = by_term.into_values().collect();
+    let mut all: Vec<SeenLeadership> = by_term.into_values().collect();
     let forced = forced::starts(incident);
     for index in 0..all.len() {
-        let Leadership { member, term, .. } = all[index];
+        let SeenLeadership { member, term, .. } = all[index];
         let mut followers = left.remove(&term).unwrap_or_default();
         let own = followers.remove(&member).map(|own| own.at_ms);
         let next = all.get(index + 1).copied();
@@ -108,7 +108,7 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
 }
 
 /// The forced start that has made the next leader the only member, if there was one.
-fn forced_ms(starts: &[ForcedStart], lost: &Leadership, next: &Leadership) -> Option<i64> {
+fn forced_ms(starts: &[ForcedStart], lost: &SeenLeadership, next: &SeenLeadership) -> Option<i64> {
     let own = starts.iter().filter(|start| start.member == next.member);
     own.map(|start| start.at_ms).find(|at_ms| (lost.from_ms..=next.from_ms).contains(at_ms))
 }
@@ -177,7 +177,12 @@ pub fn leader(incident: &Incident, before_ms: i64) -> WhyAnswer {
     answer.about(incident, subject)
 }
 
-fn subject(incident: &Incident, lost: Leadership, next: Option<&Leadership>, blamed: &[Trouble]) -> Subject {
+fn subject(
+    incident: &Incident,
+    lost: SeenLeadership,
+    next: Option<&SeenLeadership>,
+    blamed: &[Trouble],
+) -> Subject {
     let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
     let from_ms = lost.until_ms - 3 * election_ms;
     let starts = blamed.iter().map(|it| it.from_ms).filter(|at_ms| *at_ms >= from_ms - 60_000);
@@ -193,8 +198,8 @@ fn subject(incident: &Incident, lost: Leadership, next: Option<&Leadership>, bla
 /// The outage of which the absence of a leader was a part. `blamed`: the troubles that have cost it the leadership.
 fn outage(
     incident: &Incident,
-    lost: Leadership,
-    next: Option<&Leadership>,
+    lost: SeenLeadership,
+    next: Option<&SeenLeadership>,
     blamed: &[Trouble],
     notable_ms: i64,
 ) -> Option<Outage> {
@@ -231,7 +236,12 @@ struct Mistake {
 }
 
 /// `election_ms`: the shortest timeout of any member.
-fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_ms: i64) -> Option<Mistake> {
+fn mistake(
+    incident: &Incident,
+    lost: SeenLeadership,
+    blamed: &[Trouble],
+    election_ms: i64,
+) -> Option<Mistake> {
     let heartbeat_ms = incident.timings_at(lost.until_ms).get(&lost.member).map_or(0, |(_, ms)| *ms);
     if heartbeat_ms >= election_ms {
         let sentence = format!(
@@ -264,11 +274,11 @@ fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_m
 }
 
 /// The answer if no timeline shows a loss. `latest`: the last leadership before the time of the question.
-fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> WhyAnswer {
+fn without_loss(incident: &Incident, latest: Option<&SeenLeadership>) -> WhyAnswer {
     let gaps = gaps(incident, incident.since_ms, false);
     let begin = begin_ms(incident)
         .map(|at_ms| format!(" The timelines reach back only to {}.", date_and_time(at_ms)));
-    let Some(&Leadership { member, term, from_ms, until_ms, .. }) = latest else {
+    let Some(&SeenLeadership { member, term, from_ms, until_ms, .. }) = latest else {
         return WhyAnswer {
             gaps,
             ..WhyAnswer::plain(format!("No member has recorded a leader.{}", begin.unwrap_or_default()))
@@ -296,7 +306,7 @@ fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> WhyAnswer {
 }
 
 /// The sentence about the end of a leadership, which is only as certain as the timelines are.
-fn loss(incident: &Incident, lost: Leadership, blamed: &[Trouble]) -> String {
+fn loss(incident: &Incident, lost: SeenLeadership, blamed: &[Trouble]) -> String {
     let name = incident.names().of(lost.member);
     let term = lost.term;
     let at = date_and_time(lost.until_ms);
@@ -315,8 +325,8 @@ fn loss(incident: &Incident, lost: Leadership, blamed: &[Trouble]) -> String {
 /// The sentence about the next leader.
 fn succession(
     incident: &Incident,
-    lost: Leadership,
-    next: Option<&Leadership>,
+    lost: SeenLeadership,
+    next: Option<&SeenLeadership>,
     blamed: &[Trouble],
 ) -> String {
     let Some(next) = next else { return "No member has recorded a new leader.".to_owned() };
@@ -347,12 +357,12 @@ fn succession(
 }
 
 /// When a follower has first found the port of its leader closed, up to `until_ms`.
-fn seen_to_end_ms(incident: &Incident, lost: Leadership, until_ms: i64) -> Option<i64> {
+fn seen_to_end_ms(incident: &Incident, lost: SeenLeadership, until_ms: i64) -> Option<i64> {
     first_evidence_ms(incident, lost, &Event::LeaderEnded { member: lost.member }, until_ms)
 }
 
 /// Whether the process that has led has itself seen a later term.
-fn has_survived(incident: &Incident, lost: Leadership) -> bool {
+fn has_survived(incident: &Incident, lost: SeenLeadership) -> bool {
     let entries = incident.timeline(lost.member).into_iter().flat_map(|timeline| &timeline.entries);
     let later = entries.filter(|entry| entry.at_ms > lost.from_ms).map(|entry| &entry.event);
     later
@@ -361,13 +371,13 @@ fn has_survived(incident: &Incident, lost: Leadership) -> bool {
 }
 
 /// Whether the others have dropped a leader from their members when its leadership ended.
-fn was_removed(incident: &Incident, lost: Leadership) -> bool {
+fn was_removed(incident: &Incident, lost: SeenLeadership) -> bool {
     let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
     voters(incident, lost.until_ms - election_ms).contains(&lost.member)
         && !voters(incident, lost.until_ms + 2 * heartbeat_ms).contains(&lost.member)
 }
 
-fn first_evidence_ms(incident: &Incident, lost: Leadership, event: &Event, until_ms: i64) -> Option<i64> {
+fn first_evidence_ms(incident: &Incident, lost: SeenLeadership, event: &Event, until_ms: i64) -> Option<i64> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let span = lost.from_ms.max(lost.until_ms - election_ms)..=until_ms;
     let evidence = incident.entries().filter(|(_, entry)| entry.event == *event);
@@ -378,7 +388,7 @@ fn first_evidence_ms(incident: &Incident, lost: Leadership, event: &Event, until
 /// start an election.
 fn explain(
     incident: &Incident,
-    lost: Leadership,
+    lost: SeenLeadership,
     troubles: &[Trouble],
     notable_ms: i64,
     answer: &mut WhyAnswer,
@@ -444,7 +454,7 @@ fn explain(
 }
 
 /// The cause, if the leader has given up its leadership itself.
-fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, String)> {
+fn intention(incident: &Incident, lost: SeenLeadership) -> Option<(TroubleCause, String)> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let is_recent = |entry: &&TimelineEntry| {
         // A member that shuts down waits for its successors for two election timeouts.
@@ -487,7 +497,7 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(TroubleCause, Str
 }
 
 /// Whether the timeline of the next leader shows that it has won an ordinary election.
-fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadership) -> bool {
+fn has_campaigned_unasked(incident: &Incident, lost: SeenLeadership, next: SeenLeadership) -> bool {
     let entries = incident.timeline(next.member).into_iter().flat_map(|timeline| &timeline.entries);
     let mut reasons = entries.filter_map(|entry| match entry.event {
         Event::Campaign { term, reason } if lost.term < term && term <= next.term => Some(reason),
@@ -497,7 +507,7 @@ fn has_campaigned_unasked(incident: &Incident, lost: Leadership, next: Leadershi
 }
 
 /// The member to which a leader without a timeline has handed over.
-fn asked_to_lead(incident: &Incident, lost: Leadership) -> Option<Id> {
+fn asked_to_lead(incident: &Incident, lost: SeenLeadership) -> Option<Id> {
     let campaign = Event::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
     let found = incident.entries().find(|(_, entry)| entry.event == campaign);
     found.map(|(member, _)| member).filter(|_| !trouble::is_known(incident, lost.member, lost.until_ms))
@@ -506,7 +516,7 @@ fn asked_to_lead(incident: &Incident, lost: Leadership) -> Option<Id> {
 /// The troubles that have kept followers from the leader, if too few remained for a quorum. Otherwise none.
 fn lost_quorum<'a>(
     incident: &Incident,
-    lost: Leadership,
+    lost: SeenLeadership,
     troubles: impl Iterator<Item = &'a Trouble>,
 ) -> Vec<Trouble> {
     let voters = voters(incident, lost.until_ms);

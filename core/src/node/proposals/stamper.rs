@@ -59,6 +59,10 @@ impl Stamper {
         }
     }
 
+    pub fn wall_ms(&self) -> Option<i64> {
+        self.wall_ms
+    }
+
     pub fn has_clock(&self) -> bool {
         self.wall_ms.is_some()
     }

@@ -60,7 +60,8 @@ impl<S: BoltSource + ?Sized> Snapshot<'_, S> {
                 at.main <= compact_revision && !kept.is_empty() && !kept.contains(&(at.main, at.sub));
             // Some versions of etcd remove a tombstone at the compaction revision, others keep it.
             let is_optional = at.main == compact_revision && at.is_tombstone;
-            if at.main <= revision && !is_compacted && !is_optional {
+            // A member does not keep the records that only raise the revision.
+            if at.main <= revision && !is_compacted && !is_optional && !value.is_empty() {
                 hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, bytes), value);
             }
             Ok(())

@@ -242,7 +242,7 @@ impl SnapshotReader {
         let key = RevisionKey::read(key)?;
         let record = records::read_history(key, value)?;
         self.contents.revision = key.main;
-        if self.scope != Scope::All {
+        if self.scope != Scope::All || record.key.is_empty() {
             return Some(());
         }
         if key.is_tombstone {

@@ -163,6 +163,16 @@ fn record_without_a_key_only_raises_the_revision() {
 }
 
 #[test]
+fn skipped_revisions_change_neither_the_number_of_keys_nor_their_hash() {
+    let [plain, skipped] = [backup(), Backup { revision: 1_000_000, ..backup() }].map(|backup| {
+        let file = file(&backup, history());
+        let snapshot = Snapshot::read(file.as_slice()).expect("the file is valid");
+        (snapshot.contents().keys, snapshot.history_hash(0).expect("it has a history").hash)
+    });
+    assert_eq!(plain, skipped);
+}
+
+#[test]
 fn changed_bytes_of_a_file_cause_no_panic() {
     let mut state = 1_u64;
     let mut draw = |below: usize| {

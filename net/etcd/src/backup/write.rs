@@ -50,7 +50,7 @@ pub fn write_for<W: Write + Seek>(
     write_auth(&mut writer, backup.auth.as_ref())?;
     writer.bucket(bucket::CLUSTER.as_bytes())?;
     writer.put(name::CLUSTER_VERSION.as_bytes(), version.as_bytes())?;
-    write_history(&mut writer, purpose, backup.compact_revision, history.flatten())?;
+    write_history(&mut writer, purpose, backup, history.flatten())?;
     write_pairs(&mut writer, bucket::LEASE, backup.leases.iter().map(records::lease))?;
     let members =
         backup.members.iter().map(|member| (records::member_key(member.id), records::member(member)));
@@ -67,7 +67,7 @@ pub fn write_for<W: Write + Seek>(
 fn write_history<W: Write + Seek>(
     writer: &mut BoltWriter<W>,
     purpose: Purpose,
-    compact_revision: i64,
+    &Backup { revision, compact_revision, .. }: &Backup,
     history: impl Iterator<Item = Record>,
 ) -> io::Result<()> {
     writer.bucket(bucket::KEY.as_bytes())?;
@@ -85,7 +85,20 @@ fn write_history<W: Write + Seek>(
     if last_revision < compact_revision && purpose == Purpose::Snapshot {
         writer.put(&records::revision(compact_revision, 0), &[])?;
     }
-    history.try_for_each(|record| put(writer, record))
+
+    // The same record marks the end of skipped revisions. Members must agree on it, however far each of them has come.
+    last_revision = last_revision.max(compact_revision);
+    for record in history {
+        if record.main > last_revision + 1 && purpose == Purpose::Member {
+            writer.put(&records::revision(record.main - 1, 0), &[])?;
+        }
+        last_revision = record.main;
+        put(writer, record)?;
+    }
+    if last_revision < revision {
+        writer.put(&records::revision(revision, 0), &[])?;
+    }
+    Ok(())
 }
 
 /// Writes a bucket. The pairs may be in any order.

@@ -189,7 +189,7 @@ fn other_data<'a>(groups: impl Iterator<Item = &'a BTreeSet<String>>) -> Problem
         groups.map(|names| Vec::from_iter(names.iter().cloned()).join(", ")).collect();
     groups.sort();
     let text = format!(
-        "The members have different data at the same revision. These agree with each other: {}. {REMEDY}",
+        "The members have different data at the same revision. The groups with equal data are: {}. {REMEDY}",
         groups.join("; ")
     );
     Problem { kind: "split_brain", member_id: 0, text }

@@ -38,6 +38,8 @@ pub struct ClusterSettings {
     pub advertise_client_urls: Vec<Url>,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
+    /// `--keep-revisions`
+    pub keeps_revisions: bool,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
     /// `--max-learners`
@@ -114,6 +116,7 @@ impl ClusterSettings {
             initial_advertise_peer_urls: urls.peer,
             advertise_client_urls: urls.client,
             force_new_cluster: settings.bool("force-new-cluster"),
+            keeps_revisions: settings.bool("keep-revisions"),
             strict_reconfig_check: settings.bool("strict-reconfig-check"),
             max_learners: u32::try_from(max_learners).unwrap_or(u32::MAX),
             downgrade_check_time,

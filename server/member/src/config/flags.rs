@@ -373,8 +373,11 @@ pub const FLAGS: &[ServerFlag] = flags! {
     Unsafe: {
         "force-new-cluster" Bool, "false", Supported;
             "Remove all other members from the cluster at the start, and keep this member's data. Use it only if the \
-             quorum is lost for good, and for one start only. Copy the data directory first. No other member may run: \
-             those that reach this one stop, and the rest remain a second cluster."
+             quorum is lost for good. Copy the data directory first, and stop the other members. The revision skips \
+             all that they may have used. The flag acts once, and again only after a start without it."
+        "keep-revisions" Bool, "false", Supported;
+            "With --force-new-cluster, continue with the next revision. Use it only to move a stopped cluster whose \
+             last write this member has. etcd does not have this flag."
         "unsafe-no-fsync" Bool, "false", Supported;
             "Never flush writes to the disk. A power loss or a crash of the operating system can then lose \
              acknowledged writes."

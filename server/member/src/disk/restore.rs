@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_api::go::system::error_text;
 use holdfast_core::internal::backup::{Backup, Restore};
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::members::Bootstrap;
 use holdfast_core::internal::mvcc::Record;
 use holdfast_core::internal::snapshot::StateEncoder;
@@ -44,6 +45,7 @@ pub struct RestoreOptions {
     pub skip_hash_check: bool,
     /// `--bump-revision`: added to the revision. All earlier revisions then count as compacted. 0 changes nothing.
     pub bump_revision: u64,
+    pub numbering: Numbering,
 }
 
 /// Why nothing was restored. Everything that had been created is removed again.
@@ -107,7 +109,7 @@ impl RestoreOptions {
         let mut restore =
             Restore::begin(self.with_raised_revision(backup)?, self.bootstrap.members()).map_err(failed)?;
         records.into_iter().try_for_each(|record| restore.record(record)).map_err(failed)?;
-        self.create(restore.finish(), identity).await
+        self.create(restore.found_cluster(self.numbering), identity).await
     }
 
     /// Checks that the directory can be created, and returns the identity of its member.
@@ -156,7 +158,7 @@ impl RestoreOptions {
         snapshot
             .for_each_record::<ContentError>(&mut |record| Ok(restore.record(record)?))
             .map_err(failed)?;
-        Ok(restore.finish())
+        Ok(restore.found_cluster(self.numbering))
     }
 
     /// Raises the revision. Clients may have seen revisions of the old cluster that are later than the snapshot, and
@@ -251,6 +253,7 @@ mod tests {
             bootstrap: Bootstrap { token: String::new(), members, name: "m".to_owned() },
             skip_hash_check: false,
             bump_revision: 0,
+            numbering: Numbering::Skips,
         };
         let identity = options.check_target().expect("the directory does not exist");
         let state = || {

@@ -19,12 +19,8 @@ use super::manual::{DATA_DIFFERS, NO_SPACE};
 pub fn write(note: &Note, identity: &ServerInfo) {
     let id = identity.member_id;
     match note {
-        Note::BecameLeader { term } => {
-            info!("{id:x} became leader at term {term}");
-        }
-        Note::LostLeader { term } => {
-            info!("{id:x} became follower at term {term}");
-        }
+        Note::BecameLeader { term } => info!("{id:x} became leader at term {term}"),
+        Note::LostLeader { term } => info!("{id:x} became follower at term {term}"),
         Note::LeaderChanged { before, leader, term } => match (before, leader) {
             (Some(before), Some(leader)) if before != leader => {
                 info!("raft.node: {id:x} changed leader from {before:x} to {leader:x} at term {term}");
@@ -35,9 +31,8 @@ pub fn write(note: &Note, identity: &ServerInfo) {
             (None, None) => {}
         },
         Note::EntryApplied(report) => super::entries::write(report, identity),
-        Note::FreeingSpace { .. } | Note::DoubtEnded { .. } | Note::SlowDisk { .. } | Note::LogRepaired => {
-            write_remedy(note)
-        }
+        Note::FreeingSpace { .. } | Note::DoubtEnded { .. } | Note::SlowDisk { .. } => write_remedy(note),
+        Note::LogRepaired | Note::RevisionsSkipped { .. } => write_remedy(note),
         // The timeline and the verdict report these.
         Note::LeaseEnded(_) | Note::LeaderEnded(_) | Note::LeaderDisconnected(_) | Note::Doubting(_) => {}
         Note::PeerRefused { from, what } => {
@@ -112,6 +107,12 @@ fn write_remedy(note: &Note) {
             "transferring leadership, because this disk is much slower than those of the other members"
         ),
         Note::LogRepaired => info!("repaired the damaged log"),
+        Note::RevisionsSkipped { revision } => {
+            info!(
+                revision,
+                "skipped the revisions that may have been used before the restore or forced start"
+            );
+        }
         _ => unreachable!("`write` has the other notes"),
     }
 }
@@ -203,7 +204,7 @@ fn write_check(note: &Note, identity: &ServerInfo) {
             match check {
                 IntegrityCheck::Compaction => "Detected compaction hash mismatch",
                 IntegrityCheck::Initial => "found different hash values from remote peer",
-                IntegrityCheck::Periodic => "found hash mismatch",
+                IntegrityCheck::Periodic | IntegrityCheck::Routine => "found hash mismatch",
             }
         ),
         _ => {}

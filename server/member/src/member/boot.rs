@@ -264,8 +264,16 @@ fn open_node<D, C>(
 ) -> Result<Opened, StartError> {
     let layout = recover::layout(identity, host.layout, found.as_ref());
     let settings = node_config(config, limits.clone(), identity);
-    let mut opening =
-        Opening::new(settings, limits.clone(), start, config.cluster.force_new_cluster, host.seed);
+    let is_forced = options.has_force_flag && !options.ignores_force();
+    if options.has_force_flag && !is_forced {
+        warn!(
+            remedy =
+                "take the flag out; to force a new cluster again, first start this member once without it",
+            "ignored --force-new-cluster, because the last start has had it too"
+        );
+    }
+
+    let mut opening = Opening::new(settings, limits.clone(), start, is_forced, host.seed);
     opening.options = options;
 
     let node = opening.open(found)?;

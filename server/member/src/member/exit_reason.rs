@@ -1,7 +1,6 @@
 //! Why a member ends by itself.
 
 use holdfast_core::boundary::Halt;
-use holdfast_core::verdict::Reason;
 use holdfast_net::peer::REMOVED;
 
 use crate::event::DiskFailure;
@@ -23,18 +22,9 @@ pub enum ExitReason {
 }
 
 impl ExitReason {
-    /// As in etcd, a forced start of another member counts as a removal.
     pub(super) fn of_halt(halt: Halt) -> ExitReason {
         match halt {
             Halt::Removed => ExitReason::Removed,
-            Halt::BadData(grounds) if matches!(grounds.reason, Reason::ForcedOut { .. }) => {
-                tracing::warn!(
-                    reason = %grounds.reason,
-                    "next-step" = %grounds.next_step,
-                    "another member has forced a new cluster"
-                );
-                ExitReason::Removed
-            }
             halt => ExitReason::Halted(halt),
         }
     }

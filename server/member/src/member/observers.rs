@@ -243,7 +243,12 @@ impl Observers {
     fn on_tick(&mut self, node: &Node, now: Instant) {
         self.metrics.disk.in_doubt.set(i64::from(node.is_in_doubt()));
         self.metrics.disk.others_in_doubt.set(node.members_in_doubt().collect());
+        self.metrics.disk.disagreement.is_disputed.set(i64::from(node.is_disputed()));
         self.verdicts.follow(node.verdict(), now);
+
+        let other_side = node.other_side();
+        self.metrics.disk.disagreement.other_side.set(other_side.len() as i64);
+        self.verdicts.follow_split(&other_side);
         if let Some(quotas) = &mut self.quotas {
             quotas.update(now, node, &self.metrics);
         }

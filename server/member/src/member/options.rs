@@ -31,6 +31,8 @@ fn options_of_flags(config: &ServerConfig) -> Options {
         free_space_retention_ns: memory.frees_space.then_some(RETENTION_NS),
         prefix_quotas: config.quotas.as_ref().map(|file| Arc::clone(&file.rules)),
         objection_wait_ns: objection_time(config).as_nanos() as u64,
+        has_force_flag: config.cluster.force_new_cluster,
+        keeps_revisions: config.cluster.keeps_revisions,
         ..Options::default()
     }
 }

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use holdfast_core::introduction::Objection;
 use holdfast_core::{Input, Node};
 use holdfast_net::peer::{Greeting, Introductions, Meeting};
 
@@ -56,12 +57,16 @@ pub(super) fn meet(
         return Some(Input::MistakenForAnother(Box::new(other)));
     }
 
-    let objection = introduction.as_ref().and_then(|other| node.judge(other).err());
-    let is_removed = node.state().members.is_removed(member);
-    let is_stranger = is_removed && introduction.as_ref().is_some_and(|other| !node.confirms_removal(other));
+    let is_listed_as_removed = node.state().members.is_removed(member);
+    let is_removed =
+        is_listed_as_removed && introduction.as_ref().is_some_and(|other| node.confirms_removal(other));
+    let objection = introduction.as_ref().and_then(|other| {
+        let is_stranger = is_listed_as_removed && !is_removed;
+        node.judge(other).err().or(is_stranger.then_some(Objection::Diverged))
+    });
     let own = node.introduction(member).encode();
 
     // The connection may have ended.
-    reply.send(Greeting { introduction: own, objection, is_stranger }).ok();
+    reply.send(Greeting { introduction: own, objection, is_removed }).ok();
     introduction.map(|other| Input::Introduced(Box::new(other)))
 }

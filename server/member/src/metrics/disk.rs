@@ -20,6 +20,7 @@ pub struct DiskMetrics {
     pub damaged_checkpoints: IntCounter,
     pub(crate) damaged_logs: IntCounter,
     pub(crate) in_doubt: IntGauge,
+    pub(crate) disagreement: Disagreement,
     pub(crate) others_in_doubt: MembersInDoubt,
     pub(crate) slow_flushes: SlowFlushes,
     commit_seconds: Histogram,
@@ -28,6 +29,28 @@ pub struct DiskMetrics {
     save_fsync_seconds: Histogram,
     pub defrag_seconds: Histogram,
     pub defrags: IntGauge,
+}
+
+/// How the data of this member differs from that of others.
+#[derive(Clone, Debug)]
+pub(crate) struct Disagreement {
+    pub is_disputed: IntGauge,
+    pub other_side: IntGauge,
+}
+
+impl Disagreement {
+    fn new(registrar: &Registrar<'_>) -> Disagreement {
+        Disagreement {
+            is_disputed: registrar.gauge(
+                "holdfast_data_disputed",
+                "1 while the member's keys differ from another's, and no majority shows which are right, 0 otherwise.",
+            ),
+            other_side: registrar.gauge(
+                "holdfast_split_brain_members",
+                "Members that have a leader in another history, while this one has a leader too.",
+            ),
+        }
+    }
 }
 
 /// The other members that run, but have no vote. Each of them exports its own doubt, so this is in no metric.
@@ -89,6 +112,7 @@ impl DiskMetrics {
                 "holdfast_disk_in_doubt",
                 "1 while the member waits for others because its log may lack acknowledged writes, 0 otherwise.",
             ),
+            disagreement: Disagreement::new(registrar),
             commit_seconds: registrar.histogram(
                 "etcd_disk_backend_commit_duration_seconds",
                 "The latency distributions of commit called by backend.",

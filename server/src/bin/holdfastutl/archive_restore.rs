@@ -5,14 +5,11 @@ use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::Path;
 
 use holdfast_api::go::system::error_text;
-use holdfast_archive::catalog::Catalog;
-use holdfast_archive::names::Name;
-use holdfast_archive::replay::Goal;
-use holdfast_archive::reservations::{Claim, Precedent};
 use holdfast_archive::restore::{Restored, UNKNOWN_TTL_S};
-use holdfast_core::base::KeyRange;
+use holdfast_core::base::{KeyRange, Revision};
+use holdfast_core::internal::lineage::{Numbering, revision_after_skip};
 use holdfast_ctl::archive::Archive;
-use holdfast_ctl::archive::moment::{AT, Choice};
+use holdfast_ctl::archive::moment::Choice;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
@@ -20,7 +17,7 @@ use holdfast_member::disk::restore::RestoreOptions;
 use holdfast_net::backup;
 use sha2::{Digest as _, Sha256};
 
-use crate::snapshot_restore::{BUMP_REVISION, UNIQUE, make_unique};
+use crate::snapshot_restore::{OUTPUT, UNIQUE, make_unique};
 
 /// Reads the chosen moment, and completes `options` for it.
 pub async fn read(
@@ -40,28 +37,23 @@ pub async fn read(
     ));
     warnings(&restored).iter().for_each(|warning| print_error_line(&format!("Warning: {warning}")));
 
-    let member = options.bootstrap.member_id().map_or(0, |id| id.0);
-    let other_members =
-        options.bootstrap.members().iter().map(|other| other.id.0).filter(|id| *id != member).collect();
     // Members with different data must not form a cluster. That can happen while an archive grows.
     options.bootstrap.token += &format!("-{}-{:x}", generation.number, hash_of(&restored));
     if parsed.get(UNIQUE) {
         make_unique(options, moment.revision);
     }
 
-    let lowest = moment.revision.saturating_add_unsigned(options.bump_revision);
-    if !parsed.is_on_command_line(BUMP_REVISION) {
-        let claim = Claim { cluster: options.bootstrap.cluster_id().0, member, other_members };
-        let is_moment_fixed = choice.goal != Goal::Latest && !parsed.get(AT).starts_with('-');
-        let revision = archive.run(move |archive| reserve(archive, &claim, lowest, is_moment_fixed)).await?;
-        options.bump_revision = revision.abs_diff(moment.revision);
-        print_error_line(&format!("The new cluster begins at revision {revision}."));
-    } else if let Some((_, last)) = generation.extent()
-        && lowest < last.revision
+    let saved = generation.extent().map_or(moment.revision, |(_, last)| last.revision);
+    if options.numbering == Numbering::Skips && parsed.is_on_command_line(OUTPUT) {
+        // The file may be restored by etcd, which skips no revisions by itself.
+        let Revision(first) = revision_after_skip(Revision(saved), chrono::Utc::now().timestamp_millis());
+        options.bump_revision = first.abs_diff(moment.revision);
+        print_error_line(&format!("The new cluster begins at revision {first} or later."));
+    } else if options.numbering == Numbering::Continues
+        && moment.revision.saturating_add_unsigned(options.bump_revision) < saved
     {
         print_error_line(&format!(
-            "Warning: with this --bump-revision, the revisions up to {} will be used a second time.",
-            last.revision
+            "Warning: with these flags, the revisions up to {saved} will be used a second time."
         ));
     }
 
@@ -107,36 +99,6 @@ fn hash_of(Restored { backup, .. }: &Restored) -> u64 {
         .chain(leases);
     let hash = numbers.fold(Sha256::new(), |hash, number| hash.chain_update(number.to_le_bytes())).finalize();
     u64::from_le_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
-}
-
-/// Returns the first revision of the new cluster, and records it in the archive.
-fn reserve(archive: &Archive, claim: &Claim, lowest: i64, is_moment_fixed: bool) -> Result<i64, Exit> {
-    let (mut reservation, precedent) = Catalog::read(archive).map_err(Exit::error)?.reserve(claim);
-    match precedent {
-        Precedent::OtherMoment if !is_moment_fixed => {
-            return Err(Exit::error(
-                "another of these members was restored at another moment, so they would not form a cluster; give \
-                 all the same --rev, or write one file with --output and restore all from that",
-            ));
-        }
-        Precedent::Raised | Precedent::OtherMoment if !claim.other_members.is_empty() => print_error_line(
-            "Warning: this begins another cluster than the earlier restores. Restore all its members from this same \
-             copy of the archive.",
-        ),
-        Precedent::Repeated => print_error_line(
-            "Warning: this repeats an earlier restore. If that cluster has served clients, give all members a new \
-             --initial-cluster-token, so that no revision is used twice.",
-        ),
-        _ => {}
-    }
-
-    reservation.revision = reservation.revision.max(lowest);
-    if let Err(error) = archive.create(Name::Reservation(reservation), &[]) {
-        print_error_line(&format!(
-            "Warning: {error}. Another restore can get the same revisions until the new cluster is in this archive."
-        ));
-    }
-    Ok(reservation.revision)
 }
 
 /// Writes an ordinary snapshot.

@@ -4,8 +4,8 @@ use holdfast_api::go::number;
 use holdfast_core::internal::cluster_version::ClusterVersion;
 use holdfast_net::from_etcd::EARLIEST;
 
-const ONLY_IN_HOLDFAST: &str = "auto-free-space client-memory-bytes from-etcd local-journal members-file \
-    memory-limit-bytes quotas-file record-client-addresses recording-bytes recording-dir";
+const ONLY_IN_HOLDFAST: &str = "auto-free-space client-memory-bytes from-etcd keep-revisions local-journal \
+    members-file memory-limit-bytes quotas-file record-client-addresses recording-bytes recording-dir";
 
 const SINCE_3_6: &str = "bootstrap-defrag-threshold-megabytes compact-hash-check-time compaction-batch-limit \
     compaction-sleep-interval corrupt-check-time discovery-cacert discovery-cert discovery-dial-timeout \

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::members::Bootstrap;
 use holdfast_ctl::archive::moment::{AT, GENERATION, REVISION};
 use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, single_base};
@@ -25,7 +26,7 @@ use crate::{archive_restore, rescue, snapshot_file};
 pub const ARCHIVE: &str =
     "an archive, which is s3://BUCKET/PREFIX or a directory that contains `generations`";
 
-pub const BUMP_REVISION: Flag<u64> =
+const BUMP_REVISION: Flag<u64> =
     Flag::uint("bump-revision", "0", "amount to add to the snapshot's revision (requires --mark-compacted)");
 const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory to create (default: <name>.etcd)");
 const INITIAL_ADVERTISE_PEER_URLS: Flag<String> =
@@ -35,10 +36,14 @@ const INITIAL_CLUSTER: Flag<String> =
 const INITIAL_CLUSTER_TOKEN: Flag<String> =
     Flag::text("initial-cluster-token", "etcd-cluster", "unique token of the new cluster");
 const INITIAL_MEMORY_MAP_SIZE: Flag<u64> = Flag::uint("initial-memory-map-size", "10737418240", "no effect");
+const KEEP_REVISIONS: Flag<bool> = Flag::bool(
+    "keep-revisions",
+    "continue with the next revision; only for the move of a stopped cluster whose last write the backup has",
+);
 const MARK_COMPACTED: Flag<bool> =
     Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)");
 const NAME: Flag<String> = Flag::text("name", "default", "name of this member");
-const OUTPUT: Flag<String> = Flag::text(
+pub const OUTPUT: Flag<String> = Flag::text(
     "output",
     "",
     "from an archive, write this snapshot file instead of a data directory; - is stdout",
@@ -61,16 +66,15 @@ pub static SPEC: Spec = Spec::leaf(
 The argument may also be the data directory of a stopped member, which is only read.
 
 A restore creates a new cluster. Restore the same snapshot once for each member, with the same
---initial-cluster and --initial-cluster-token. If clients keep revisions, as watchers and Kubernetes
-controllers do, set --bump-revision and --mark-compacted so that the revision does not go back.
+--initial-cluster and --initial-cluster-token. Its first leader skips all revisions that the lost cluster
+may have used, and watches from these are told that they are compacted. --keep-revisions prevents that.
+--bump-revision and --mark-compacted choose the revision instead, as in etcd.
 
-If one snapshot is restored twice, both clusters use the same revisions. --unique prevents that: it raises
-the revision to at least the microseconds since 1970, and adds them to the token. It needs --bump-revision,
-and a cluster of one member, which the others join later.
+--unique raises the --bump-revision to at least the microseconds since 1970, and adds them to the token. It
+needs a cluster of one member, which the others join later.
 
 The argument may also be an archive of continuous backups. --at or --rev selects the moment; the default is
-the latest. Unless --bump-revision is set, the new cluster gets a revision that was never used, and the
-archive records it. --output writes the result as an ordinary snapshot, from which all members can then be
+the latest. --output writes the result as an ordinary snapshot, from which all members can then be
 restored, also by etcd. A single base of an archive can be named too, even if its links are lost.",
 )
 .flags(&[
@@ -83,6 +87,7 @@ restored, also by etcd. A single base of an archive can be named too, even if it
     INITIAL_CLUSTER.spec,
     INITIAL_CLUSTER_TOKEN.spec,
     INITIAL_MEMORY_MAP_SIZE.spec,
+    KEEP_REVISIONS.spec,
     MARK_COMPACTED.spec,
     NAME.spec,
     OUTPUT.spec,
@@ -131,6 +136,11 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
     if (bump_revision > 0) != parsed.get(MARK_COMPACTED) {
         return Err(Exit::arguments("--mark-compacted required if --revision-bump > 0"));
     }
+    if parsed.get(KEEP_REVISIONS) && bump_revision > 0 {
+        return Err(Exit::arguments("--keep-revisions excludes --bump-revision"));
+    }
+    let is_revision_chosen = parsed.get(KEEP_REVISIONS) || bump_revision > 0;
+
     let config = server_config(parsed)?;
     let mut options = RestoreOptions {
         snapshot: PathBuf::from(path),
@@ -139,12 +149,12 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         bootstrap: bootstrap(&config.cluster).map_err(Exit::error)?,
         skip_hash_check: parsed.get(rescue::SKIP_HASH_CHECK),
         bump_revision,
+        numbering: if is_revision_chosen { Numbering::Continues } else { Numbering::Skips },
     };
 
     let source = Source::open(parsed, path).await?;
-    let is_reserved = matches!(source, Source::Archive(_)) && !parsed.is_on_command_line(BUMP_REVISION);
-    let keeps_revision = bump_revision == 0 && !is_reserved;
-    if parsed.get(UNIQUE) && (keeps_revision || options.bootstrap.members.len() > 1) {
+    let may_bump = bump_revision > 0 || (matches!(source, Source::Archive(_)) && !is_revision_chosen);
+    if parsed.get(UNIQUE) && (!may_bump || options.bootstrap.members.len() > 1) {
         // Each member would get another revision.
         return Err(Exit::arguments(
             "--unique needs --bump-revision, and an --initial-cluster with one member",
@@ -171,8 +181,14 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         Source::Path => restore_snapshot(parsed, &mut options).await?,
     }
 
-    let cluster_id = format!("{:x}", options.bootstrap.cluster_id());
-    for member in options.bootstrap.members() {
+    log_members(&options.bootstrap);
+    log("restored snapshot", &paths_json);
+    Ok(())
+}
+
+fn log_members(bootstrap: &Bootstrap) {
+    let cluster_id = format!("{:x}", bootstrap.cluster_id());
+    for member in bootstrap.members() {
         let fields = json!({
             "cluster-id": cluster_id,
             "added-peer-id": format!("{:x}", member.id),
@@ -180,8 +196,6 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         });
         log("added member", &fields);
     }
-    log("restored snapshot", &paths_json);
-    Ok(())
 }
 
 async fn restore_snapshot(parsed: &ParsedArgs, options: &mut RestoreOptions) -> CommandResult {

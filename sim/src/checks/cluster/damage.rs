@@ -154,7 +154,7 @@ impl Checks {
                 && entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch)
         };
         // The runs of a restored member are counted from the beginning again.
-        let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore(_));
+        let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore { .. });
         if applied.iter().rev().take_while(is_current).any(is_of_later_run) {
             let what = format!(
                 "{m} lost its disk and continues, although it received an entry of its own with an epoch after {epoch}",

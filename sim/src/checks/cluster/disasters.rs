@@ -1,6 +1,7 @@
 //! What the checks expect after a restore or a forced start.
 
 use holdfast_core::internal::raft::Payload;
+use holdfast_core::internal::state::LINEAGE_SINCE;
 use holdfast_core::request::Member;
 
 use super::Checks;
@@ -46,10 +47,11 @@ impl Checks {
         self.configs.list.push(MemberConfig { from: index, member_table, voters });
 
         let seen = env.moment();
+        let skips_revisions = state.version >= LINEAGE_SINCE && !env.plan.operators.keeps_revisions;
         env.history.log.push(LogEntry {
             term,
             id: None,
-            command: ModelCommand::Restore(members),
+            command: ModelCommand::Restore { members, skips_revisions },
             by: EntryUser::default(),
             payload: Payload::Empty,
             run: process.run,

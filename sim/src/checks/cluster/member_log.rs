@@ -26,7 +26,7 @@ impl LogRecord {
         use holdfast_core::internal::raft::Payload;
         let (kind, bytes): (_, &[u8]) = match &committed.payload {
             Payload::Empty => (EntryKind::Normal, &[]),
-            Payload::Command(bytes) => (EntryKind::Normal, bytes),
+            Payload::Command(bytes) | Payload::Claim(bytes) => (EntryKind::Normal, bytes),
             Payload::Conf(bytes) => (EntryKind::Conf, bytes),
         };
         self.term == committed.term && self.kind == kind && self.data == bytes

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use holdfast_core::base::MemberId;
 use holdfast_core::internal::command::{Command, CommandHeader};
 use holdfast_core::internal::conf::ConfCommand;
+use holdfast_core::internal::lineage::{Claim, ClaimCause, Numbering};
 use holdfast_core::internal::raft::Payload;
 use holdfast_core::internal::seen::HistoryId;
 use holdfast_core::peer::PeerMessage;
@@ -328,10 +329,20 @@ impl Checks {
         let payload = match record.kind {
             EntryKind::Conf => Payload::Conf(record.data.clone()),
             EntryKind::Normal if record.data.is_empty() => Payload::Empty,
+            EntryKind::Normal if Claim::is_in(&record.data) => Payload::Claim(record.data.clone()),
             EntryKind::Normal => Payload::Command(record.data.clone()),
         };
         let (id, by, command) = match &payload {
             Payload::Empty => (None, EntryUser::default(), ModelCommand::Nothing),
+            Payload::Claim(bytes) => {
+                let claim = Claim::from_entry(bytes.clone()).map_err(|error| error.0.to_owned())?;
+                let command = match claim.cause {
+                    ClaimCause::Election => ModelCommand::Election { unix_ms: claim.unix_ms },
+                    ClaimCause::ForcedStart(Numbering::Continues) => ModelCommand::Nothing,
+                    ClaimCause::Restore(_) | ClaimCause::ForcedStart(_) => ModelCommand::ForcedStart,
+                };
+                (None, EntryUser::default(), command)
+            }
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes.clone()).map_err(|error| error.0.to_owned())?;
                 let id = (!command.is_bootstrap()).then_some(command.header.id);

@@ -56,7 +56,7 @@ impl Checks {
         }
         let Reportable { repeats, has_report } = &mut self.reportable;
         for entry in &env.history.log[has_report.len()..] {
-            let has_result = !matches!(entry.payload, Payload::Empty)
+            let has_result = !matches!(entry.payload, Payload::Empty | Payload::Claim(_))
                 && !matches!(entry.command, ModelCommand::Checkpoint { .. });
             has_report.push(!repeats.is_repeat(entry) && has_result);
         }

@@ -9,7 +9,7 @@ use holdfast_core::internal::command::CommandHeader;
 use holdfast_core::internal::conf::ConfCommand;
 use holdfast_core::internal::mvcc::Record;
 use holdfast_core::internal::state::{STATE_VERSION, State};
-use holdfast_core::internal::to_etcd::{self, Conversion, Outcome, TranslatedEntry};
+use holdfast_core::internal::to_etcd::{self, Conversion, ConversionError, Outcome, TranslatedEntry};
 use holdfast_core::storage::ledger::Ledger;
 use holdfast_core::storage::recover::Found;
 use holdfast_core::storage::wal::{Entry, EntryKind};
@@ -60,10 +60,15 @@ fn convert(mut found: Found, rng: &mut Rng) -> Result<(), Broken> {
     }
 
     let database = Restore::from_etcd(conversion.database(), conversion.state().versions.cluster);
-    let mut etcd = with_history(database.expect("the state is valid"), conversion.state());
-    while let Some(translated) =
-        conversion.next_entry().map_err(|error| broken!("entry-is-translated", "{error}"))?
-    {
+    let mut etcd = with_history(database.expect("the state is valid"), conversion.state()).finish();
+    loop {
+        let translated = match conversion.next_entry() {
+            Ok(Some(translated)) => translated,
+            Ok(None) => break,
+            // Source: docs/operate/back-to-etcd.md.
+            Err(ConversionError::NotServed) => return Ok(()),
+            Err(error) => return Err(broken!("entry-is-translated", "{error}")),
+        };
         let revision = etcd.kv.revision();
         to_etcd::apply(&mut etcd, entry_of_etcd(translated))
             .map_err(|error| broken!("translated-entry-applies", "{error}"))?;

@@ -39,8 +39,7 @@ pub(super) fn history_fits(model: &Model, request: &HistoryRequest, chunk: &Hist
     let is_kept = |Change { kv, .. }: &Change| {
         (kv.mod_revision >= request.compact_revision || is_visible(kv)) && !is_optional(kv)
     };
-    let changes =
-        (span.start.0..=request.revision.min(span.end.0)).flat_map(|main| model.store.changes(main));
+    let changes = model.store.changes_within(span.start.0, request.revision.min(span.end.0));
     let expected =
         changes.filter(|change| span.contains(&(change.kv.mod_revision, change.sub)) && is_kept(change));
     let records =

@@ -28,19 +28,21 @@ pub struct Formulas {
 
 impl Formulas {
     pub fn of(history: &History) -> Formulas {
-        let raises = |payload: &Payload| match payload {
+        let raises = |entry: &LogEntry| match &entry.payload {
             Payload::Command(bytes) => Command::state_version_of(bytes) >= Some(ETCD_SINCE),
-            _ => false,
+            _ => matches!(
+                entry.command,
+                ModelCommand::ForcedStart | ModelCommand::Restore { skips_revisions: true, .. }
+            ),
         };
-        let raising = || {
-            history.log.iter().zip(1..).filter(|(entry, _)| raises(&entry.payload)).map(|(_, index)| index)
-        };
+        let raising =
+            || history.log.iter().zip(1..).filter(|(entry, _)| raises(entry)).map(|(_, index)| index);
         // In a cluster that moves from etcd, the first command raises the version.
         let of_etcd =
             history.log.iter().zip(1..).find(|(entry, _)| entry.is_from_etcd()).map(|(_, index)| index);
         // An entry has no effect if its member has restarted since it proposed it, and then there is another one.
-        let is_restore = |entry: &LogEntry| matches!(entry.command, ModelCommand::Restore(_));
-        // A restored cluster begins with the first version again.
+        let is_restore = |entry: &LogEntry| matches!(entry.command, ModelCommand::Restore { .. });
+        // A cluster that an earlier release has restored begins with the first version again.
         let restored = history.log.iter().rposition(is_restore).unwrap_or(0) as u64;
         let is_current = |index: &u64| *index > restored;
         let last = of_etcd.filter(is_current).or(raising().filter(is_current).last()).unwrap_or(u64::MAX);

@@ -164,8 +164,8 @@ impl StreamChecker<'_> {
         let model = &self.applied_log.model;
         let view = model.at(model.position().min(lull.applied as usize));
         for (id, watcher) in self.watchers.iter_mut().filter(|(_, watcher)| !watcher.is_compacted) {
-            let revisions = watcher.next.max(watcher.complete_before)..=view.revision();
-            let mut changes = revisions.flat_map(|revision| model.store.changes(revision));
+            let mut changes =
+                model.store.changes_within(watcher.next.max(watcher.complete_before), view.revision());
             let is_due =
                 |change: &&Change| watcher.covers(change) && !may_be_missing(&model.store, change, &view);
             if let Some(change) = changes.find(is_due) {
@@ -416,7 +416,9 @@ impl StreamChecker<'_> {
             return Err(broken!("compacted-watch-exists", "{response:?} is for an unknown watch"));
         };
         let compact = response.compact_revision;
-        if compact > context.view.compact_revision() || watcher.next >= compact {
+        // The member may have been at the end of one skip when it responded, and have made another one since.
+        let was_skipped = context.view.end_of_skip(compact - 1).is_some();
+        if (compact > context.view.compact_revision() && !was_skipped) || watcher.next >= compact {
             return Err(broken!(
                 "canceled-only-if-compacted",
                 "{response:?}: compacted at {}, the watch is at {}",
@@ -487,6 +489,13 @@ impl StreamChecker<'_> {
         let last = response.events.iter().map(|event| event.kv.mod_revision).max().unwrap_or(0);
         if last > response.revision || response.fragment != watcher.create.fragment {
             return Err(broken!("header-of-events", "{response:?} has a wrong revision or fragment flag"));
+        }
+        let start = watcher.create.start_revision;
+        if start >= context.view.compact_revision() && context.view.end_of_skip(start).is_some() {
+            return Err(broken!(
+                "watch-from-lost-time",
+                "{response:?} continues a watch from revision {start}"
+            ));
         }
         let store = &self.applied_log.model.store;
         watcher.received_ns = context.at.at_ns;

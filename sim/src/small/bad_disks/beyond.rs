@@ -8,21 +8,21 @@ use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
 use super::site::{RECOVERY_NS, Site};
 use super::story::{check_intact_members, found_cluster, read_all, write};
 use super::volume::{Lineage, shrink_to};
-use super::{hosts, operator};
+use super::{far_apart, hosts, operator};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, LEDGER_NS};
 use crate::small::{Outcome, require};
 use crate::world::stalls::Writes;
 
 /// After so many, a member with a short log no longer sees where another one parts from it.
-const MANY_WRITES: u64 = 80;
+pub(super) const MANY_WRITES: u64 = 80;
 
-const OLDER_COPY: &str = "an older copy of its directory";
+pub(super) const OLDER_COPY: &str = "an older copy of its directory";
 
 type Course = fn(&mut Site<'_>) -> Outcome;
 
 /// Each with its weight, its number of voters and its name. In the heavy ones, few runs reach the moment that matters.
-const COURSES: [(u32, usize, &str, Course); 12] = [
+const COURSES: [(u32, usize, &str, Course); 15] = [
     (4, 3, "forget an election", forget_an_election),
     (1, 3, "found again without the survivor", found_again_without_the_survivor),
     (1, 3, "serve alone unnoticed", serve_alone_unnoticed),
@@ -35,6 +35,9 @@ const COURSES: [(u32, usize, &str, Course); 12] = [
     (1, 3, "run a copy with the same urls", run_a_copy_with_the_same_urls),
     (1, 3, "lose all evidence beside a stranger", lose_all_evidence_beside_a_stranger),
     (2, 3, "crash while catching up", crash_while_catching_up),
+    (4, 3, "meet after a distant fork", far_apart::meet_after_a_distant_fork),
+    (2, 3, "meet copies from before the growth late", far_apart::meet_copies_from_before_the_growth_late),
+    (1, 3, "forget the force flag", far_apart::forget_the_force_flag),
 ];
 
 /// These courses leave members of several histories behind, so no storm can follow, and no rest.
@@ -59,8 +62,6 @@ fn forget_an_election(site: &mut Site<'_>) -> Outcome {
     write(site, 3)?;
     if site.cluster.rng.chance(0.3) {
         drop_entries(site, intact)?;
-        // A snapshot would replace its data.
-        [forgetful, lagging].into_iter().for_each(|m| keep_log(site, m, true));
     }
     site.cluster.lose_power(forgetful);
     site.cluster.lose_power(intact);
@@ -168,7 +169,7 @@ fn meet_a_stranger_without_a_ledger(site: &mut Site<'_>) -> Outcome {
     Ok(())
 }
 
-/// A forced start was a mistake, and the two others have gone on. When its volume returns, they keep their writes.
+/// A forced start was a mistake, and the two others have gone on. When its volume returns, it stops neither.
 fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
     found_cluster(site, false)?;
     site.cluster.mark_bad(0);
@@ -185,8 +186,7 @@ fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
     site.cluster.network.cut_off.clear();
     write(site, 3)?;
 
-    [1, 2].into_iter().for_each(|m| site.cluster.mark_bad(m));
-    site.has_members_file = true;
+    site.has_members_file = site.cluster.rng.chance(0.5);
     site.start(0)?;
     for m in [1, 2] {
         site.cluster.stop(m);
@@ -317,8 +317,6 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
     site.start_all([forgetful, witness])?;
     write(site, 1)?;
 
-    // A leader that does not see the fork would replace it with a snapshot. Only that case is held back.
-    operator::hand_over_to(site, witness)?;
     site.start(forked)?;
 
     let has_way_out = |site: &Site<'_>| {
@@ -420,7 +418,7 @@ fn drop_entries(site: &mut Site<'_>, m: usize) -> Outcome {
 }
 
 /// Lets a member keep all its entries, or as few as it can.
-fn keep_log(site: &mut Site<'_>, m: usize, is_long: bool) {
+pub(super) fn keep_log(site: &mut Site<'_>, m: usize, is_long: bool) {
     let limits = &mut site.cluster.plan_mut(m).limits;
     limits.checkpoint_log_bytes_min = if is_long { 128 << 20 } else { 32 << 10 };
     limits.log_tail_bytes_max = if is_long { 64 << 20 } else { 1 << 10 };

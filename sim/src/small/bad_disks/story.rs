@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::storage::ledger::Ledger;
 use holdfast_core::{Input, Request};
 
@@ -171,7 +172,7 @@ fn take_copies(site: &mut Site<'_>, early: Vec<EarlyCopy>) -> Copies {
     } else {
         state.members.iter().cloned().collect()
     };
-    let backup = restored(state, members);
+    let backup = restored(state, members, Numbering::Skips);
     Copies {
         directories: site.cluster.world.machines.iter().map(Machine::copy_files).collect(),
         backup,

@@ -1,5 +1,6 @@
 //! The volumes with which the machines of a cluster return.
 
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::state::State;
 
 use super::combination::Combination;
@@ -138,7 +139,7 @@ pub fn return_with_volumes(site: &mut Site<'_>, combination: &Combination) -> Ou
     }
 
     let state = site.node(0).expect("all members run").state();
-    let backup = restored(state, bootstrap(0, site.size).members());
+    let backup = restored(state, bootstrap(0, site.size).members(), Numbering::Skips);
     let copies = copy_in_turn(site, &volumes)?;
 
     // Each member has seen the others with more than their copies, so none of the losses is without evidence.

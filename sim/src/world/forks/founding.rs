@@ -3,6 +3,7 @@
 use holdfast_core::Instant;
 use holdfast_core::base::MemberId;
 use holdfast_core::internal::driver::{ReliableDisk, Setup};
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::internal::state::STATE_VERSION;
 use holdfast_core::request::Member;
 use holdfast_core::storage::ledger;
@@ -44,7 +45,7 @@ impl World {
         if let Some(state) =
             self.node(m).map(|node| node.state()).filter(|state| state.members.voters().count() > 0)
         {
-            let copy = restored(state, state.members.iter().cloned().collect());
+            let copy = restored(state, state.members.iter().cloned().collect(), Numbering::Skips);
             self.forks.backups.insert(name.to_owned(), copy);
         }
     }
@@ -78,7 +79,8 @@ impl World {
             peer_urls: peer_urls.clone(),
             ..Member::default()
         };
-        let state = restored(source, listed.iter().zip(&cluster.members).map(as_new).collect());
+        let state =
+            restored(source, listed.iter().zip(&cluster.members).map(as_new).collect(), Numbering::Skips);
 
         numbers.iter().for_each(|m| self.crash_for(*m, false, Down::UntilStarted));
         self.env.record_action(None, Action::RestoreApart { members, backup, keeps_members });

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::internal::driver::{Driver, Setup};
-use holdfast_core::{Effect, Instant};
+use holdfast_core::{Effect, Input, Instant};
 
 use crate::disk::SimDisk;
 
@@ -23,9 +23,10 @@ impl Machine {
     }
 
     /// Finishes the writes of the last turn, takes another one, and returns its effects.
-    pub fn take_turn(&mut self, now: Instant, has_tick: bool) -> Vec<Effect> {
+    pub fn take_turn(&mut self, now: Instant, wall_ms: i64, has_tick: bool) -> Vec<Effect> {
         let Some(process) = &mut self.process else { return Vec::new() };
         process.finish_writes(&mut self.disk);
+        process.inputs.push(Input::WallClock(wall_ms));
         process.take_turn(&mut self.disk, now, has_tick);
         std::mem::take(&mut process.effects.list)
     }

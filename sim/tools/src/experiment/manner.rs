@@ -163,6 +163,6 @@ impl ChangeKind {
 /// Whether a key that a request reads has ever had this value.
 fn was_written(output: &RunOutput, op: &Op, value: &[u8]) -> bool {
     let model = AppliedLog::of(&output.history).model;
-    let mut changes = (2..=model.now().revision()).flat_map(|revision| model.store.changes(revision));
+    let mut changes = model.store.changes_within(2, model.now().revision());
     changes.any(|it| it.kv.version > 0 && *it.kv.value == *value && findings::reads(&op.request, &it.kv.key))
 }

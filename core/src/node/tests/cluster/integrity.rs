@@ -44,8 +44,10 @@ fn compare_each_second(cluster: &mut TestCluster, check: IntegrityCheck) {
         match check {
             IntegrityCheck::Periodic => integrity.periodic_ns = Some(SECOND),
             IntegrityCheck::Compaction => integrity.compaction_ns = Some(SECOND),
-            IntegrityCheck::Initial => unreachable!("it only runs before the member serves"),
+            IntegrityCheck::Initial | IntegrityCheck::Routine => unreachable!("no setting has its interval"),
         }
+        let node = &mut machine.driver.node;
+        node.integrity = Integrity::new(node.config.integrity, false, cluster.now);
     }
 }
 
@@ -126,6 +128,62 @@ fn restarted_member_with_other_data_halts_before_it_serves() {
     cluster.until("the correct member may serve", |cluster| {
         !cluster.machines[&correct].driver.node.integrity.is_unchecked()
     });
+}
+
+/// Lets a member compare its keys as it does after a start.
+fn compare_as_restarted(cluster: &mut TestCluster, member: MemberId) {
+    let node = &mut cluster.machines.get_mut(&member).expect("a running member").driver.node;
+    node.integrity.add_routine(node.config.integrity, true, cluster.now);
+}
+
+#[test]
+fn member_with_other_keys_stops_by_default_and_the_others_go_on() {
+    for (is_leader, is_restarted) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut cluster, leader) = with_history();
+        let altered = if is_leader { leader } else { cluster.others(leader)[0] };
+        let sound = cluster.others(altered)[0];
+        alter(&mut cluster, altered);
+        compare_as_restarted(&mut cluster, if is_restarted { altered } else { sound });
+
+        cluster.until("the member stops", |cluster| !cluster.machines.contains_key(&altered));
+        cluster.put(sound, "k", b"later");
+        assert_eq!(cluster.get(sound, "other"), Some(b"v".to_vec()));
+        assert_eq!(cluster.machines.len(), 2);
+    }
+}
+
+#[test]
+fn difference_is_found_by_default_after_a_compaction() {
+    let (mut cluster, leader) = with_history();
+    let altered = cluster.others(leader)[0];
+    alter(&mut cluster, altered);
+    let revision = cluster.state(leader).kv.revision();
+    let compact = Request::Compact(CompactRequest { revision, physical: false });
+    cluster.call(leader, compact).expect("it is not compacted yet");
+
+    cluster.rounds(30_000);
+    cluster.until("the member stops", |cluster| !cluster.machines.contains_key(&altered));
+}
+
+#[test]
+fn two_members_with_other_keys_serve_none_until_a_third_decides() {
+    let (mut cluster, altered) = with_history();
+    let [sound, absent] = cluster.others(altered)[..] else { panic!("three members") };
+    cluster.disconnected.insert(absent);
+    cluster.rounds(3_000);
+    alter(&mut cluster, altered);
+    [altered, sound].into_iter().for_each(|member| compare_as_restarted(&mut cluster, member));
+
+    cluster.rounds(1_000);
+    for member in [altered, sound] {
+        let read = Request::Range(RangeRequest { key: "other".into(), ..RangeRequest::default() });
+        assert_eq!(cluster.call(member, read), Err(Status::Corrupt));
+    }
+
+    cluster.disconnected.clear();
+    cluster.until("the member stops", |cluster| !cluster.machines.contains_key(&altered));
+    cluster.until("the dispute ends", |cluster| !cluster.machines[&sound].driver.node.is_disputed());
+    assert_eq!(cluster.get(sound, "other"), Some(b"v".to_vec()));
 }
 
 fn downgrade(

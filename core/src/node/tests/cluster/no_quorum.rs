@@ -51,6 +51,7 @@ fn lost_write_is_repeated_only_while_its_client_waits() {
     let mut cluster = TestCluster::new(3, Limits::default());
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
+    cluster.until("the cluster has begun its lineage", |cluster| !cluster.state(follower).lineage.is_empty());
     cluster.converge();
     cluster.disconnected.insert(follower);
     let put = |key: &'static str| Request::Put(PutRequest { key: key.into(), ..PutRequest::default() });

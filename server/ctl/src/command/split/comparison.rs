@@ -8,8 +8,8 @@ use holdfast_core::base::Key;
 
 use super::log::{Keys, Log, SideChange, holders};
 
-/// So many revisions without a remaining key, just before a compaction, are taken for the `--bump-revision` of a
-/// restore. That hides no change.
+/// So many revisions without a remaining key, just before a compaction, are taken for those that a restore or a forced
+/// start has skipped.
 const BUMP_REVISIONS_MIN: i64 = 1_000_000;
 
 /// How two logs differ. Each array has an element for each side.
@@ -76,11 +76,12 @@ impl Comparison {
             for change in log.after(fork.shared_revision) {
                 changed.entry(&change.key).or_insert_with(unchanged).last[side] = Some(change.clone());
             }
-            if !hides_changes(log, fork.shared_revision) {
+            if log.compact_revision <= fork.shared_revision {
                 continue;
             }
 
             let other = 1 - side;
+            let has_skipped = has_skipped_after(log, fork.shared_revision);
             let at_fork = logs[other].keys_at(fork.shared_revision);
             for (key, change) in now[other].iter().filter(|(key, _)| !now[side].contains_key(*key)) {
                 let Some(put) = change.put else { continue };
@@ -90,7 +91,7 @@ impl Comparison {
                     let deletion = SideChange { key: change.key.clone(), revision: 0, put: None };
                     changed.entry(key).or_insert_with(unchanged).last[side] = Some(deletion.clone());
                     hidden_deletions[side].push(deletion);
-                } else if put.create_revision < fork.split_revision {
+                } else if put.create_revision < fork.split_revision && !has_skipped {
                     changed.entry(key).or_insert_with(unchanged).is_doubtful = true;
                 }
             }
@@ -157,11 +158,10 @@ fn estimated_fork(logs: &[Log; 2], now: &[Keys; 2]) -> Fork {
     Fork { shared_revision: shared.map_or(1, |change| change.revision), split_revision }
 }
 
-/// Whether a compaction may have removed changes since the fork.
-fn hides_changes(log: &Log, shared_revision: i64) -> bool {
+/// Whether the side has left the revisions after this one unused, so that it has never had the other side's.
+fn has_skipped_after(log: &Log, shared_revision: i64) -> bool {
     let last_kept = log.until(log.compact_revision).last().map_or(1, |change| change.revision);
-    let is_bumped = last_kept <= shared_revision && log.compact_revision - last_kept >= BUMP_REVISIONS_MIN;
-    log.compact_revision > shared_revision && !is_bumped
+    last_kept <= shared_revision && log.compact_revision - last_kept >= BUMP_REVISIONS_MIN
 }
 
 fn double_locks(now: &[Keys; 2]) -> Vec<DoubleLock> {

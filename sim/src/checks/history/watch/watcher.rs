@@ -25,9 +25,7 @@ pub(super) struct Watcher {
 impl Watcher {
     /// The changes to deliver, from the watch's next revision up to `through`.
     pub fn expected<'a>(&'a self, store: &'a Store, through: i64) -> impl Iterator<Item = &'a Change> {
-        (self.next..=through)
-            .flat_map(|revision| store.changes(revision))
-            .filter(|change| self.covers(change))
+        store.changes_within(self.next, through).filter(|change| self.covers(change))
     }
 
     pub fn covers(&self, change: &Change) -> bool {
