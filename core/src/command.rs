@@ -178,6 +178,11 @@ impl Command {
         }
     }
 
+    /// Whether an entry has a command with which a client can change keys.
+    pub(crate) fn is_write(bytes: &[u8]) -> bool {
+        matches!(kind_of(bytes), Some(kind::PUT | kind::DELETE_RANGE | kind::TXN))
+    }
+
     /// Decodes an entry only if it is of a kind with which a run or a history begins.
     pub(crate) fn decode_beginning(bytes: &Bytes) -> Option<Command> {
         let is_of_kind = matches!(kind_of(bytes), Some(kind::PUBLISH | kind::STATE_VERSION_SET));

@@ -10,7 +10,8 @@
 //!    [`Input::Introduced`](crate::Input::Introduced), whatever the result.
 //! 3. Messages follow only if neither side has an [`Objection`].
 //!
-//! It repeats the exchange about once a second. A member that runs etcd is accepted without one.
+//! A member that runs etcd is accepted without one. The program repeats the exchange about once a second, with
+//! [`Node::repeated_introduction`](crate::Node::repeated_introduction).
 
 mod codec;
 
@@ -20,6 +21,7 @@ use std::fmt;
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::ledger::{DoubtCause, Sighting};
 use crate::lineage::Lineage;
+use crate::members::Member;
 use crate::raft::Position;
 use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
@@ -51,18 +53,18 @@ pub struct Introduction {
     pub(crate) may_skip_runs: bool,
     /// Its data has other client URLs for it than this process.
     pub(crate) has_moved: bool,
-    /// If it has begun its history by force: the last entry that it has taken over from the one before.
-    pub(crate) fork: Option<Position>,
     pub(crate) of_receiver: Recollection,
     /// The first runs of the members that it has seen.
     pub(crate) first_runs: Vec<(MemberId, u64)>,
     /// `None`: the sender runs 0.1.0.
     pub(crate) exchange: Option<Exchange>,
-    /// The leaderships of its log, from the entry `committed` on.
+    /// The leaderships of its log. A repeated introduction has only those from the entry `committed` on.
     pub(crate) lineage: Lineage,
-    /// The last time in its log, and when the cluster of its last forced start has begun. 0: unknown.
+    /// The last time in its log, and the time of its clock. 0: unknown.
     pub(crate) logged_ms: i64,
-    pub(crate) forced_at_ms: i64,
+    pub(crate) wall_ms: i64,
+    /// Those of this process. Empty if it runs 0.1.0.
+    pub(crate) client_urls: Vec<String>,
 }
 
 /// The place of an introduction among the others: see `trust::hearings`.
@@ -208,12 +210,21 @@ impl Introduction {
         let began_otherwise = self.runs.began_otherwise(other.of_receiver.sighting)
             || other.runs.began_otherwise(self.of_receiver.sighting);
         let shares_a_leader = || {
-            self.lineage
-                .iter()
-                .any(|leadership| other.lineage.elected_in(leadership.term) == Some(leadership.claim.id))
+            let others = other.recent_lineage();
+            self.recent_lineage().iter().any(|own| others.elected_in(own.term) == Some(own.claim.id))
         };
         let shares_a_run = !self.known_runs(other.from).is_disjoint(&other.known_runs(self.from));
         !began_otherwise && (shares_a_run || shares_a_leader())
+    }
+
+    /// Whether the sender has other client URLs than this entry for its id.
+    pub(crate) fn runs_beside(&self, listed: &Member) -> bool {
+        listed.is_started() && !self.client_urls.is_empty() && self.client_urls != listed.client_urls
+    }
+
+    /// The part of the lineage that every introduction has.
+    pub(crate) fn recent_lineage(&self) -> Lineage {
+        self.lineage.since(self.committed.index)
     }
 
     /// All runs that this introduction to `receiver` names, each with its member.
@@ -288,7 +299,8 @@ impl fmt::Display for Objection {
             Objection::OtherHistory => write!(
                 f,
                 "their data has different histories: one was restored or started with --force-new-cluster without the \
-                 other, or they were restored from different backups or by different releases"
+                 other, or they were restored from different backups, by different releases, or with different \
+                 --keep-revisions or --bump-revision"
             ),
             Objection::Diverged => write!(
                 f,

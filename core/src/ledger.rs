@@ -9,10 +9,9 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{Lsn, MemberId};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::disk::{self, DiskOp};
-use crate::raft::Position;
 use crate::wal::frame::{EPOCH_RANDOM_BITS, boot_record_of};
 
 /// Path of the file in the member directory.
@@ -33,8 +32,6 @@ pub struct Ledger {
     pub(crate) doubt: Option<Doubt>,
     pub(crate) sightings: BTreeMap<MemberId, Sighting>,
     pub(crate) skip: Skip,
-    /// If this member has forced a new cluster: the last entry that it has taken over from the old one.
-    pub(crate) fork: Option<Position>,
     /// Whether the last run has had `--force-new-cluster`.
     pub(crate) has_force_flag: bool,
 }
@@ -136,12 +133,11 @@ impl Ledger {
         for (member, sighting) in &self.sightings {
             sighting.encode(e.u64(member.0));
         }
-        if self.skip != Skip::default() || self.fork.is_some() || self.has_force_flag {
+        if self.skip != Skip::default() || self.has_force_flag {
             e.u64(self.skip.since.0).u64(self.skip.frames);
         }
-        if self.fork.is_some() || self.has_force_flag {
-            let fork = self.fork.unwrap_or_default();
-            e.u64(fork.term.0).u64(fork.index.0).bool(self.has_force_flag);
+        if self.has_force_flag {
+            e.u64(0).u64(0).bool(true);
         }
 
         let mut file = BytesMut::new();
@@ -168,8 +164,8 @@ impl Ledger {
             ledger.skip = Skip { since: Lsn(d.u64()?), frames: d.u64()?.min(Skip::FRAMES_MAX) };
         }
         if !d.0.is_empty() {
-            let fork = Position { term: Term(d.u64()?), index: LogIndex(d.u64()?) };
-            ledger.fork = Some(fork).filter(|fork| fork.index > LogIndex(0));
+            // Only 0.1.0 uses these two numbers.
+            d.u64().and_then(|_| d.u64())?;
         }
         ledger.has_force_flag = !d.0.is_empty() && d.bool()?;
         Ok(ledger)

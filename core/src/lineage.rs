@@ -52,7 +52,7 @@ pub struct Claim {
     pub cause: ClaimCause,
     /// 0 for a restore.
     pub leader: MemberId,
-    /// The clock of an elected leader, or 0.
+    /// When an elected leader has begun, or 0.
     pub unix_ms: i64,
 }
 
@@ -65,6 +65,14 @@ pub struct Leadership {
     pub index: LogIndex,
     /// The revision before that entry. 0 where it is not applied.
     pub revision: Revision,
+}
+
+/// The last change of a key in a log. The default stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LastChange {
+    /// Its entry, or a later one of the same leadership.
+    pub index: LogIndex,
+    pub unix_ms: i64,
 }
 
 /// The last leaderships of a log. Shape: strictly ascending by index.
@@ -191,11 +199,33 @@ impl Lineage {
         recent.find(|it| it.term == term && it.claim.cause == ClaimCause::Election).map(|it| it.claim.id)
     }
 
+    /// Whether the log with this lineage has made its last change without the one with `other`, after that one began.
+    /// Only two logs that never had a common leader need their clocks for that.
+    pub(crate) fn has_changed_apart_from(&self, other: &Lineage, change: LastChange) -> bool {
+        let is_inherited =
+            self.iter().any(|it| it.index > change.index && it.claim.cause != ClaimCause::Election);
+        if is_inherited || other.id_at(change.index) == self.id_at(change.index) {
+            return false;
+        }
+
+        let is_related = self.iter().any(|own| other.id_at(own.index) == Some(own.claim.id));
+        let began_ms = other.iter().map(|it| it.claim.unix_ms).find(|unix_ms| *unix_ms > 0);
+        is_related || began_ms.is_some_and(|began_ms| change.unix_ms >= began_ms)
+    }
+
     /// When the cluster of the last forced start has begun to work, if that is known.
     pub(crate) fn forced_at_ms(&self) -> Option<i64> {
         let at =
             self.leaderships.iter().rposition(|it| matches!(it.claim.cause, ClaimCause::ForcedStart(_)))?;
         self.leaderships.get(at + 1).map(|first| first.claim.unix_ms).filter(|unix_ms| *unix_ms > 0)
+    }
+
+    /// Whether a forced start has taken over the entries of an `earlier` log up to this one.
+    pub(crate) fn has_taken_over(&self, earlier: &Lineage, index: LogIndex) -> bool {
+        let is_forced_later =
+            |it: &Leadership| it.index > index && matches!(it.claim.cause, ClaimCause::ForcedStart(_));
+        self.iter().any(is_forced_later)
+            && self.id_at(index).is_some_and(|id| earlier.id_at(index) == Some(id))
     }
 
     /// Whether the next leader that is elected has to skip revisions.
@@ -290,6 +320,27 @@ mod tests {
         let mut bytes = BytesMut::new();
         long.encode(&mut Encoder(&mut bytes));
         assert_eq!(Lineage::decode(&mut Decoder(bytes.freeze())), Ok(long));
+    }
+
+    #[test]
+    fn change_counts_if_the_other_log_has_begun_and_lacks_it() {
+        let change = |index, unix_ms| LastChange { index: LogIndex(index), unix_ms };
+        let with = |mut lineage: Lineage, index, cause| {
+            let claim = Claim { cause, unix_ms: 500, ..claim(99) };
+            lineage.push(Leadership { claim, term: Term(9), index: LogIndex(index), revision: Revision(0) });
+            lineage
+        };
+
+        let fork = with(lineage(1), 15, ClaimCause::Election);
+        assert!(!lineage(2).has_changed_apart_from(&fork, change(14, 900)));
+        assert!(lineage(2).has_changed_apart_from(&fork, change(15, 0)), "no clock matters");
+
+        let stranger = with(Lineage::default(), 5, ClaimCause::Election);
+        assert!(!lineage(2).has_changed_apart_from(&stranger, change(25, 499)));
+        assert!(lineage(2).has_changed_apart_from(&stranger, change(25, 500)));
+
+        let forced = with(lineage(2), 30, ClaimCause::ForcedStart(Numbering::Continues));
+        assert!(!forced.has_changed_apart_from(&fork, change(25, 900)), "it is older than the forced start");
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl Node {
         self.work = TurnWork::default();
         self.divide_memory(now);
         self.requests.proposals.begin_turn(now, &self.machine.state, inputs);
-        self.consensus.set_wall_clock(self.requests.proposals.stamper.wall_ms().unwrap_or(0));
+        self.set_time_of_claim();
         self.requests.proposals.follow_shortened_log(self.consensus.last_index());
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
@@ -352,7 +352,8 @@ impl Node {
         let mut out = Vec::new();
         let state = &self.machine.state;
         // Without work, the hub reads no keys, and still responds to the operations of streams.
-        let work_max = if self.checkpoint.is_loading() { 0 } else { self.config.limits.work_max };
+        let has_keys = !self.checkpoint.is_loading() && !self.integrity.is_disputed();
+        let work_max = if has_keys { self.config.limits.work_max } else { 0 };
         work::count(&mut self.work.watching, work_max, |work| {
             self.watch.step(turn.now, &state.kv, state.applied_term.0, work, &mut out);
         });
@@ -411,7 +412,7 @@ impl Node {
             || (may_apply && (self.machine.is_applying() || !self.consensus.output.committed.is_empty()))
             || self.requests.reads.has_work()
             || self.requests.pending.has_work()
-            || self.watch.has_work(&self.machine.state.kv)
+            || (self.watch.has_work(&self.machine.state.kv) && !self.integrity.is_disputed())
             || self.machine.has_work()
             || self.may_remove_history()
             || self.checkpoint.has_work()

@@ -11,7 +11,7 @@ use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
 use crate::footprint::entry_bytes;
 use crate::lease::{LEASE_RESERVE_BYTES, Leases};
-use crate::lineage::{self, Claim, ClaimCause, Leadership, Lineage};
+use crate::lineage::{self, Claim, ClaimCause, LastChange, Leadership, Lineage};
 use crate::members::Members;
 use crate::memory::MemoryAccount;
 use crate::mvcc::{HashRun, Mvcc};
@@ -147,6 +147,16 @@ impl State {
         self.lineage.push(Leadership { claim, term, index, revision });
         self.lineage.shorten(index);
         skips
+    }
+
+    /// There is none if revisions were skipped since, or if it has no stamp.
+    pub(crate) fn last_change(&self) -> LastChange {
+        let revision = self.kv.current();
+        let Some(row) = self.kv.stamps.revisions.get(revision) else { return LastChange::default() };
+
+        let next = self.lineage.iter().find(|leadership| leadership.revision >= revision);
+        let index = next.map_or(self.applied, |next| LogIndex(next.index.0.saturating_sub(1)));
+        LastChange { index, unix_ms: row.unix_ms }
     }
 
     /// Frees the keys and the leases.

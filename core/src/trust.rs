@@ -32,11 +32,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::base::{Lsn, MemberId};
+use crate::base::{LogIndex, Lsn, MemberId};
 use crate::boundary::Effect;
 use crate::introduction::Introduction;
 use crate::ledger::{DoubtCause, Ledger, Skip};
-use crate::raft::{Consensus, Position, Restraint};
+use crate::raft::{Consensus, Restraint};
 use crate::state::State;
 use crate::verdict::{Grounds, Named, Reason, Remedy, Verdict};
 use crate::wal::frame::boot_record_of;
@@ -80,7 +80,7 @@ pub(crate) struct Trust {
     /// The last run that has served clients from this data before this one, or 0.
     served_run: u64,
     /// The last entry with a request that the log had at the start, or that this run has applied.
-    last_request: Position,
+    last_request: LogIndex,
     /// The first leader of this run, if the cluster has started again with its data.
     newest: Option<Named>,
     /// The runs whose keys differ from those of a majority, by their members.
@@ -109,6 +109,8 @@ pub(crate) struct Own<'a> {
     pub is_serving: bool,
     /// Whether this run has given its epoch to a proposal.
     pub has_proposed: bool,
+    /// The time of its clock, or 0.
+    pub wall_ms: i64,
 }
 
 /// What the node has to do after a review, besides following the verdict.
@@ -179,7 +181,6 @@ impl Trust {
         // An operator who forces a new cluster has chosen this data, whatever it lacks.
         if !self.origin.former_members.is_empty() {
             self.ledger.current.doubt = None;
-            self.ledger.current.fork = self.origin.fork;
             return;
         }
         if is_damaged {
@@ -200,8 +201,7 @@ impl Trust {
 
     /// A request or a snapshot has been applied completely.
     pub fn on_applied(&mut self, state: &State) {
-        self.last_request =
-            self.last_request.max(Position { term: state.applied_term, index: state.applied });
+        self.last_request = self.last_request.max(state.applied);
     }
 
     /// A majority has other keys than this member or another one. Its introductions tell that one.

@@ -51,6 +51,7 @@ named_enum! {
     pub enum SmallWorld {
         BadDisks = "bad-disks",
         Volumes = "volumes",
+        Splits = "splits",
         Forks = "forks",
         Outages = "outages",
         Handovers = "handovers",
@@ -91,10 +92,10 @@ impl SmallWorld {
         match self {
             SmallWorld::BadDisks | SmallWorld::Forks | SmallWorld::Outages => 9,
             SmallWorld::Memory => 7,
-            SmallWorld::Volumes | SmallWorld::Checkpoints => 6,
-            SmallWorld::Handovers | SmallWorld::Quotas | SmallWorld::Stamps => 4,
+            SmallWorld::Checkpoints => 6,
+            SmallWorld::Volumes | SmallWorld::Handovers | SmallWorld::Quotas | SmallWorld::Stamps => 4,
             SmallWorld::Members | SmallWorld::Timers => 3,
-            SmallWorld::Prefixes => 2,
+            SmallWorld::Splits | SmallWorld::Prefixes => 2,
         }
     }
 
@@ -124,6 +125,10 @@ impl SmallWorld {
             SmallWorld::Volumes => {
                 return self
                     .run_script(seed, keep, |cluster| Combination::of_seed(seed).play(cluster).map(drop));
+            }
+            SmallWorld::Splits => {
+                let Run { outcome, checked, output } = Combination::of_split(seed).run_split(seed, keep);
+                return Run { outcome: outcome.map(drop), checked, output };
             }
             SmallWorld::Forks => return self.run_course(seed, keep, bad_disks::beyond::run),
             SmallWorld::Outages => outages::run,

@@ -76,6 +76,31 @@ fn every_combination_of_volumes_has_a_way_out() {
     ));
 }
 
+#[test]
+fn no_combination_of_volumes_ends_a_side_that_has_written() {
+    let is_wanted = std::env::var("HOLDFAST_VOLUMES").is_ok_and(|request| request == "all");
+    if !is_wanted && or_skip(Group::Ring1.check_selected()).is_none() {
+        return;
+    }
+
+    let _part = super::begin_part("all splits");
+    let base = holdfast_sim::seeds::base();
+    let run = |number: u64| {
+        let seed = derive(base, number);
+        let combination = Combination::of_three(number);
+        let outcome = combination.run_split(seed, Keep::Nothing).outcome;
+        outcome.unwrap_or_else(|violation| panic!("{combination}, seed {seed:#x}: {violation:?}"))
+    };
+
+    let side_counts = map(processor_count(), 0..(Volume::ALL.len() as u64).pow(3), run);
+    let split_count = side_counts.iter().filter(|count| **count > 1).count();
+    assert!(split_count >= 30, "only {split_count} combinations have had two sides that write");
+    show(&format!(
+        "splits: {} combinations have passed, {split_count} with several sides",
+        side_counts.len()
+    ));
+}
+
 /// It took itself for a copy, because one that lagged knew only a run on the disk that it had lost.
 #[test]
 fn member_stops_for_no_wrong_witness() {

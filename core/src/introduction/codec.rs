@@ -12,7 +12,7 @@ use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
 use crate::seen::HistoryId;
 
-/// 0.1.0 describes its log by two lists, whose items have these lengths. Here they are empty.
+/// 0.1.0 describes its log by two lists, whose items have these lengths, and by a position. Here they are empty.
 const UNUSED_ITEM_BYTES: [usize; 2] = [40, 24];
 
 impl Introduction {
@@ -49,14 +49,15 @@ impl Introduction {
             e.u64(index.0).u64(voter.0);
         }
         e.u64(of_receiver.duplicate_run).bool(self.may_skip_runs).bool(self.has_moved);
-        encode_position(e.bool(self.fork.is_some()), self.fork.unwrap_or_default());
+        encode_position(e.bool(false), Position::default());
 
         if let Some(Exchange { number, echoes }) = &self.exchange {
             e.u64(*number).list_len(echoes.len());
             for (run, number) in echoes {
                 e.u64(*run).u64(*number);
             }
-            self.lineage.encode(e.i64(self.logged_ms).i64(self.forced_at_ms).u64(of_receiver.differing_run));
+            self.lineage.encode(e.i64(self.logged_ms).i64(self.wall_ms).u64(of_receiver.differing_run));
+            e.strs(&self.client_urls);
         }
         buffer.freeze()
     }
@@ -104,17 +105,17 @@ impl Introduction {
         introduction.of_receiver.duplicate_run = d.u64()?;
         introduction.may_skip_runs = d.bool()?;
         introduction.has_moved = d.bool()?;
-        let has_fork = d.bool()?;
-        introduction.fork = has_fork.then_some(decode_position(d)?);
+        d.bool().and_then(|_| decode_position(d))?;
 
         if !d.0.is_empty() {
             let number = d.u64()?;
             let echoes = decode_list(d, |d| Ok((d.u64()?, d.u64()?)))?;
             introduction.exchange = Some(Exchange { number, echoes });
             introduction.logged_ms = d.i64()?;
-            introduction.forced_at_ms = d.i64()?;
+            introduction.wall_ms = d.i64()?;
             introduction.of_receiver.differing_run = d.u64()?;
             introduction.lineage = Lineage::decode(d)?;
+            introduction.client_urls = d.strings()?;
         }
         Ok(introduction)
     }

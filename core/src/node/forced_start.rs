@@ -6,7 +6,7 @@ use crate::command::{Action, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::lineage::{Claim, ClaimCause, Leadership, LeadershipId, Numbering};
 use crate::options::Options;
-use crate::raft::{LogStart, Position, RaftBoot};
+use crate::raft::{LogStart, RaftBoot};
 use crate::seen::HistoryId;
 use crate::state::{FIRST_STATE_VERSION, Fnv, LINEAGE_SINCE, State};
 use crate::trust::Origin;
@@ -42,8 +42,6 @@ pub(super) fn force_new_cluster(
     if !changes.is_empty() {
         changes.insert(0, (wal::EntryKind::Normal, begin_history(id, origin.history(state), boot).encode()));
         origin.former_members = members.iter().cloned().collect();
-        let (index, term) = boot.entries.last().map_or(boot.truncated, |entry| (entry.index, entry.term));
-        origin.fork = Some(Position { term, index });
     }
     if config.state_version_max >= LINEAGE_SINCE {
         changes.insert(0, (wal::EntryKind::Normal, claim(id, options, state, boot).to_entry()));

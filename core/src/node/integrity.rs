@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use self::routine::Routine;
+use self::routine::{Routine, can_compare};
 use super::requests::HashResult;
 use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};
@@ -234,7 +234,7 @@ impl Integrity {
         let epoch = requests.epoch();
         let revision = own.revision;
         let is_routine = is_routine(check, self.routine.as_ref());
-        let is_asked = |id| id != view.config.id() && (!is_routine || trust.is_present(id));
+        let is_asked = |id| id != view.config.id() && (!is_routine || can_compare(id, view, trust));
         for member in view.state.members.iter().filter(|member| is_asked(member.id)) {
             let number = requests.reads.questions.ask(Question::DataHash(member.id));
             let request = match round.check {
@@ -301,8 +301,8 @@ impl Integrity {
             self.is_unchecked &= check != IntegrityCheck::Initial;
             if !is_routine(check, self.routine.as_ref()) {
                 turn.note(Note::Compared { check, count });
-            } else if let Some(routine) = &mut self.routine {
-                routine.has_compared_once = true;
+            } else if let Some(routine) = self.routine.as_mut().filter(|_| check == IntegrityCheck::Routine) {
+                routine.compared_at = Some(turn.now);
             }
         }
     }

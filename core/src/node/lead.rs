@@ -278,9 +278,10 @@ impl Node {
                 self.consensus.report_snapshot(member, false);
             }
         }
-        if let Some(leadership) = &mut self.leadership {
-            leadership.snapshots.cancel_needless(&mut self.consensus);
-            leadership.snapshots.send(turn, &View::new(&self.config, &self.machine, &self.consensus));
+        if let Some(Leadership { snapshots, .. }) = &mut self.leadership {
+            snapshots.cancel_needless(&mut self.consensus);
+            let may_begin = self.integrity.allows_snapshot(turn.now, snapshots.has_waiting());
+            snapshots.send(turn, &View::new(&self.config, &self.machine, &self.consensus), may_begin);
         }
     }
 }

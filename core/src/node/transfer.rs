@@ -150,15 +150,21 @@ impl SnapshotSenders {
         });
     }
 
+    /// Whether a transfer has not begun yet.
+    pub fn has_waiting(&self) -> bool {
+        self.by_member.values().any(|transfer| transfer.sender.is_none())
+    }
+
     /// Sends the chunks that the windows of the transfers allow.
-    pub fn send(&mut self, turn: &mut Turn<'_>, view: &View<'_>) {
+    pub fn send(&mut self, turn: &mut Turn<'_>, view: &View<'_>, may_begin: bool) {
         let View { config, state, consensus, .. } = view;
         // Other members may act on these messages, so the term that they contain has to be durable first.
         if !consensus.is_vote_durable() {
             return;
         }
         for (&member, transfer) in &mut self.by_member {
-            if transfer.sender.is_none() && view.is_state_whole() && state.applied > LogIndex(0) {
+            if may_begin && transfer.sender.is_none() && view.is_state_whole() && state.applied > LogIndex(0)
+            {
                 assert!(
                     !consensus.has_entries_for(member),
                     "a snapshot begins only if the log does not suffice"

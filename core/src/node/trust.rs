@@ -70,8 +70,13 @@ impl Node {
         self.trust.counts_as_running(self.own(), other)
     }
 
-    /// What this member tells the member `to` about both of them.
+    /// What this member tells the member `to` about both of them, when a connection begins.
     pub fn introduction(&self, to: MemberId) -> Introduction {
+        Introduction { lineage: self.consensus.lineage().clone(), ..self.repeated_introduction(to) }
+    }
+
+    /// The same for an open connection, without the early leaderships of the log.
+    pub fn repeated_introduction(&self, to: MemberId) -> Introduction {
         self.trust.introduction(self.own(), to)
     }
 
@@ -97,6 +102,7 @@ impl Node {
             consensus: &self.consensus,
             is_serving: self.phase == Phase::Serving,
             has_proposed: self.requests.proposals.has_begun(),
+            wall_ms: self.requests.proposals.stamper.wall_ms().unwrap_or(0),
         }
     }
 
@@ -107,8 +113,16 @@ impl Node {
             consensus: &self.consensus,
             is_serving: self.phase == Phase::Serving,
             has_proposed: self.requests.proposals.has_begun(),
+            wall_ms: self.requests.proposals.stamper.wall_ms().unwrap_or(0),
         };
         (&mut self.trust, own)
+    }
+
+    /// Gives Raft the time for the first entry of a leadership. One wrong clock must not decide how far that skips.
+    pub(super) fn set_time_of_claim(&mut self) {
+        let wall_ms = self.own().wall_ms;
+        let awaits_skip = self.consensus.lineage().awaits_skip();
+        self.consensus.set_wall_clock(if awaits_skip { self.trust.median_ms(wall_ms) } else { wall_ms });
     }
 
     pub(super) fn on_ledger(&mut self, contents: Option<Bytes>) {

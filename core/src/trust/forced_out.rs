@@ -55,7 +55,7 @@ impl Trust {
         let newest_ms = peers.map(|peer| peer.logged_ms).fold(own_ms, i64::max);
 
         let has_more = newest_ms > own_ms || !self.is_contained_in(own, forced);
-        has_more && newest_ms >= forced.forced_at_ms
+        has_more && newest_ms >= forced.lineage.forced_at_ms().unwrap_or(0)
     }
 
     /// The last time in this member's log, or 0.
@@ -82,6 +82,6 @@ impl Trust {
         let has_last_run =
             other.of_receiver.published == self.origin.published_run(own.state, self.settings.id);
 
-        is_next && has_last_run && other.fork.is_some_and(|fork| self.last_request <= fork)
+        is_next && has_last_run && other.lineage.has_taken_over(own.consensus.lineage(), self.last_request)
     }
 }

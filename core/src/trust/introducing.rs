@@ -41,14 +41,22 @@ impl Trust {
             is_unused_founder: self.is_unused_founder(own),
             may_skip_runs: self.is_enabled && !own.has_proposed,
             has_moved: listed.is_some_and(|member| member.client_urls != self.settings.client_urls),
-            fork: self.ledger.current.fork,
             of_receiver: self.recollection(own, to),
             first_runs: self.ledger.current.first_runs(),
             exchange: Some(self.hearings.exchange_with(to)),
             lineage: consensus.lineage().since(consensus.committed()),
             logged_ms: self.logged_ms(own),
-            forced_at_ms: consensus.lineage().forced_at_ms().unwrap_or(0),
+            wall_ms: own.wall_ms,
+            client_urls: self.settings.client_urls.clone(),
         }
+    }
+
+    /// The time by the clocks of this member and of those that it has accepted. A minority of them may be wrong.
+    pub fn median_ms(&self, wall_ms: i64) -> i64 {
+        let others = self.present().map(|other| other.wall_ms).filter(|wall_ms| *wall_ms > 0);
+        let mut times: Vec<i64> = others.chain([wall_ms]).collect();
+        times.sort_unstable();
+        times[times.len() / 2]
     }
 
     /// An older copy does not list the members that have joined since. One may lead, and must hear of its doubt.
@@ -99,7 +107,7 @@ impl Trust {
             .is_some_and(|id| lineage.id_at(committed_by_both) != Some(id));
 
         // Raft would never resolve the conflict between their entries, and either may have been acknowledged.
-        let has_second_leader = other.lineage.iter().any(|others| {
+        let has_second_leader = other.recent_lineage().iter().any(|others| {
             others.claim.cause == ClaimCause::Election
                 && lineage.elected_in(others.term).is_some_and(|own| own != others.claim.id)
         });
@@ -115,12 +123,13 @@ impl Trust {
     pub(super) fn history(&self, own: Own<'_>) -> Option<HistoryId> {
         let Own { state, consensus, .. } = own;
         let id = self.settings.id;
-        let is_member = self.origin.members.get(id).or(state.members.get(id)).is_some();
+        let lists = [&self.origin.members, &state.members];
+        let was_added = lists.iter().any(|members| members.get(id).is_some() || members.is_removed(id));
         let history = self.origin.history(state);
         let has_followed = state.applied_term > BOOTSTRAP_TERM
             || (consensus.last_position().term > BOOTSTRAP_TERM && !consensus.is_installing());
 
-        (is_member && (has_followed || history != HistoryId::default())).then_some(history)
+        (was_added && (has_followed || history != HistoryId::default())).then_some(history)
     }
 
     /// The runs before a skip are not named, so the others cannot miss one of them.

@@ -57,7 +57,6 @@ impl LedgerFile {
 
         let is_urgent = self.current.doubt != self.stored.doubt
             || self.has_unstored_skip()
-            || self.current.fork != self.stored.fork
             || self.current.has_force_flag != self.stored.has_force_flag
             || !runs(&self.current).eq(runs(&self.stored));
         if !is_urgent && running_ns - self.written_at_ns < PAUSE_NS {

@@ -61,7 +61,8 @@ impl Trust {
     /// Usually, an address is just out of date. But the cluster may also have replaced this member by the other one.
     pub fn on_mistaken_for_another(&mut self, own: Own<'_>, other: Introduction) {
         let has_same_history = self.history(own).is_none_or(|history| other.history == Some(history));
-        if self.awaits_objections() && has_same_history && self.is_overtaken_by(own, &other) {
+        let is_outdated = self.is_overtaken_by(own, &other) && !self.has_written_without(own, &other);
+        if self.awaits_objections() && has_same_history && is_outdated {
             let objection = Objection::Outdated(self.settings.id);
             let refusal = Refusal { objection, introduction: other, tick: self.ticks, may_be_late: false };
             self.refusals.insert(refusal.introduction.from, refusal);
@@ -81,7 +82,7 @@ impl Trust {
         let id = self.settings.id;
         let is_alone = self.has_started_alone() && own.state.members.voters().all(|voter| voter.id == id);
         let is_alone = is_alone || self.awaits_objections();
-        if !is_alone || !other.voters.contains(&id) {
+        if !is_alone || !other.voters.contains(&id) || self.has_written_without(own, other) {
             return false;
         }
 
@@ -104,7 +105,8 @@ impl Trust {
         let from = refusal.introduction.from;
         let lists = [&own.state.members, &self.origin.members];
         let is_unknown = lists.iter().all(|members| members.iter().count() == 1 && !members.is_removed(from));
-        is_unknown && refusal.objection == Objection::Diverged
+        let is_unused = !self.has_written_without(own, &refusal.introduction);
+        is_unknown && is_unused && refusal.objection == Objection::Diverged
     }
 
     /// Whether this run has begun a cluster of one, by force or after a restore, and that cluster is still unused.

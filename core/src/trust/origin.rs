@@ -6,9 +6,8 @@ use super::Trust;
 use crate::apply::members_after;
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::command::{Action, Command};
-use crate::lineage::Claim;
+use crate::lineage::{Claim, LastChange};
 use crate::members::{Member, Members};
-use crate::raft::Position;
 use crate::recover::{Found, Loss};
 use crate::seen::HistoryId;
 use crate::stamp::Envelope;
@@ -27,12 +26,11 @@ pub(crate) struct Origin {
     pub members: Members,
     /// If this run forces a new cluster: the members of the old one.
     pub former_members: Vec<Member>,
-    /// In that case: the last entry of the old cluster in this log.
-    pub fork: Option<Position>,
     /// The last entry with a request. If the log has none after the state, that of the state.
-    pub last_request: Position,
-    /// The last time in the entries after the state, or 0.
+    pub last_request: LogIndex,
+    /// The last time in the log, or 0, and the last write among the entries after the state.
     pub logged_ms: i64,
+    pub last_write: LastChange,
     /// Whether nothing has been written since a restore.
     pub is_restored: bool,
     /// The newest run of each member that has begun in the log.
@@ -56,12 +54,15 @@ impl Origin {
     pub fn read_log(&mut self, state: &State, entries: &[Entry]) {
         self.last_index = entries.last().map_or(state.applied, |entry| entry.index);
         let last_request = entries.iter().rfind(|entry| !entry.data.is_empty() && !Claim::is_in(&entry.data));
-        self.last_request = match last_request {
-            Some(entry) => Position { term: entry.term, index: entry.index },
-            None => Position { term: state.applied_term, index: state.applied },
-        };
-        let last_time = entries.iter().rev().find_map(|entry| Envelope::split(&entry.data).ok()?.0.time);
-        self.logged_ms = last_time.map_or(0, |time| time.unix_ms);
+        self.last_request = last_request.map_or(state.applied, |entry| entry.index);
+        self.logged_ms = state.kv.stamps.clock.now_ms().unwrap_or(0);
+        for Entry { index, data, kind, .. } in entries {
+            let time = Envelope::split(data).ok().and_then(|(envelope, _)| envelope.time);
+            self.logged_ms = time.map_or(self.logged_ms, |time| time.unix_ms);
+            if *kind == EntryKind::Normal && !Claim::is_in(data) && Command::is_write(data) {
+                self.last_write = LastChange { index: *index, unix_ms: self.logged_ms };
+            }
+        }
         self.members = members_after(state, entries);
         self.is_restored = state.seen.epoch(HistoryId::FOUNDER) > 0
             && entries.is_empty()

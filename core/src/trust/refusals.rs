@@ -140,20 +140,29 @@ impl Trust {
     }
 
     /// The voters of this data may be fewer than those of the others, because it is from before the cluster grew, or
-    /// from an earlier cluster that had shrunk. The side with fewer machines gives way. But it may have the right data,
-    /// so nothing is stored, and it starts as usual when the others have been stopped.
+    /// from an earlier cluster that had shrunk. The side with fewer machines gives way, unless it is in use. It may
+    /// still have the right data, so nothing is stored, and it starts as usual when the others have been stopped.
     fn outvoted_by_claimants(&self, own: Own<'_>) -> impl Iterator<Item = Outvoting> {
         let own_voters = self.all_voters(own);
         let own_side_count = own_voters.len() - self.foreign_among(&own_voters).count();
+        let lags = self.present().any(|peer| peer.committed.index > own.consensus.last_index());
+        let knows_its_writes = !lags && !own.consensus.lineage().is_empty();
 
         self.refusals.values().filter_map(move |refusal| {
             let other = &refusal.introduction;
             let working_count =
                 self.foreign_among(&other.voters).filter(|it| it.introduction.has_leader).count();
+            let is_unused = knows_its_writes && !self.has_written_without(own, other);
             let gives_way = self.is_claimed_by(own, refusal)
-                || (working_count > own_side_count && self.has_served_with(own, refusal));
+                || (is_unused && working_count > own_side_count && self.has_served_with(own, refusal));
             self.outvoted_by(own, &other.voters).filter(|_| gives_way)
         })
+    }
+
+    /// Whether this member has changed a key since the cluster of `other` began.
+    pub(super) fn has_written_without(&self, own: Own<'_>, other: &Introduction) -> bool {
+        let change = own.state.last_change().max(self.origin.last_write);
+        own.consensus.lineage().has_changed_apart_from(&other.lineage, change)
     }
 
     /// Whether a cluster without a restore or a forced start has this member as a voter that has run there. One that
@@ -171,8 +180,15 @@ impl Trust {
     /// Until the others have a leader, they may be the next to be restored.
     fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Outvoting> {
         let voters: Vec<MemberId> = own.state.members.voters().map(|voter| voter.id).collect();
+
+        // A copy at another address does not show that a member with which this one has written is gone.
+        let is_copy = |Refusal { introduction: other, .. }: &Refusal| {
+            let listed = self.origin.members.get(other.from);
+            listed.is_some_and(|it| other.runs_beside(it)) && self.has_written_without(own, other)
+        };
         // During a replay, the voters are those of an earlier time.
-        self.outvoted_by(own, &voters).filter(|_| own.is_replayed())
+        self.outvoted_by(own, &voters)
+            .filter(|_| own.is_replayed() && !self.foreign_among(&voters).any(is_copy))
     }
 
     /// `None` unless a majority of these voters has another history, and a leader.
@@ -189,8 +205,10 @@ impl Trust {
         Some(Outvoting { reason, may_be_late: 2 * living_count <= voters.len() })
     }
 
+    /// A stranger does not speak for a member with its id that is present.
     pub(super) fn foreign_among(&self, members: &[MemberId]) -> impl Iterator<Item = &Refusal> {
-        let refusals = members.iter().filter_map(|member| self.refusals.get(member));
+        let absent = members.iter().filter(|member| !self.is_present(**member));
+        let refusals = absent.filter_map(|member| self.refusals.get(member));
         refusals.filter(|refusal| refusal.objection.is_foreign())
     }
 

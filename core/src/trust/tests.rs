@@ -3,10 +3,9 @@
 use super::hearings::Hearings;
 use super::processes::{Now, Processes};
 use super::{HostReport, Remains};
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{Lsn, MemberId};
 use crate::introduction::{Exchange, Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Ledger, Sighting, Skip};
-use crate::raft::Position;
 use crate::seen::HistoryId;
 use crate::verdict::{Awaited, Named, Reason, Verdict};
 use crate::wal::frame::{boot_record_of, epoch_of};
@@ -65,8 +64,7 @@ fn skip_passes_each_known_run_and_survives_in_the_ledger() {
 
         let is_reachable = known < 1 << 46;
         assert_eq!(skip.epoch(run(boot, 0)) > run(known, u64::MAX), is_reachable, "{known}");
-        let fork = (known == 60).then_some(Position { term: Term(2), index: LogIndex(9) });
-        let ledger = Ledger { skip, fork, has_force_flag: known == 50, ..Ledger::default() };
+        let ledger = Ledger { skip, has_force_flag: known == 50, ..Ledger::default() };
         assert_eq!(Ledger::decode(ledger.encode()), Ok(ledger));
     }
 }

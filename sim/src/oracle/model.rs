@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use holdfast_core::Status;
-use holdfast_core::base::{KeyRange, LeaseId, MemberId};
+use holdfast_core::base::{KeyRange, LeaseId, MemberId, Revision};
 use holdfast_core::internal::command::LeaseCheckpoint;
+use holdfast_core::internal::lineage::revision_after_skip;
 use holdfast_core::request::{
     Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, Member, Request, RequestOp,
     Response, Secret, TxnRequest,
@@ -171,7 +172,8 @@ impl Model {
             }
             ModelCommand::Election { unix_ms } => {
                 if std::mem::take(&mut state.awaits_skip) {
-                    self.store.skip_revisions(*unix_ms);
+                    // The cluster may choose any revision here. The small worlds judge whether it is high enough.
+                    self.store.skip_to(revision_after_skip(Revision(self.store.revision()), *unix_ms).0);
                 }
                 None
             }

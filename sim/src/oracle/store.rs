@@ -33,12 +33,8 @@ impl Store {
         self.by_revision.last_key_value().map_or(1, |(revision, _)| *revision).max(self.skipped_to)
     }
 
-    /// Source: docs/operate/backup.md, "Revisions after a restore".
-    pub fn skip_revisions(&mut self, unix_ms: i64) {
-        const STEP: i64 = 1_000_000_000_000;
-        let now_us = unix_ms * 1000;
-        self.skipped_to =
-            if now_us > self.revision() { now_us } else { self.revision() + STEP + now_us % STEP };
+    pub fn skip_to(&mut self, revision: i64) {
+        self.skipped_to = revision;
     }
 
     /// If a revision before `current` was skipped: the one from which the store has continued.

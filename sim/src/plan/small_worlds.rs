@@ -7,8 +7,8 @@ use super::{MS, MemberPlan, Plan, Profile, SECOND};
 use crate::disk::DiskFaults;
 use crate::rng::Rng;
 
-/// Five voters, a learner, and a copy of each voter.
-const MACHINES_MAX: usize = 11;
+/// Five voters, a copy of each, and two newcomers.
+const MACHINES_MAX: usize = 12;
 
 /// Small files, so that a run fills several.
 const LAYOUT: LayoutConfig =

@@ -8,7 +8,9 @@ mod far_apart;
 mod hosts;
 mod mishap;
 mod operator;
+mod other_keys;
 mod site;
+mod splits;
 pub(super) mod story;
 mod volume;
 

@@ -236,7 +236,8 @@ impl World {
             self.sender(other),
             if is_accepted { PeerState::Accepted } else { PeerState::Greeted },
         );
-        self.transmit(m, other, Handshake::Hello { to: id, introduced: self.introduction(m, id) });
+        let introduced = self.introduced(m, self.running_node(m).introduction(id));
+        self.transmit(m, other, Handshake::Hello { to: id, introduced });
     }
 
     fn probe(&mut self, m: usize) {
@@ -244,14 +245,14 @@ impl World {
         for other in 0..self.machines.len() {
             let Some(id) = self.machines[other].node().map(Node::id) else { continue };
             if self.is_open(m, other) && acquaintances.contains(&id) {
-                self.transmit(m, other, Handshake::Probe(self.introduction(m, id)));
+                let introduced = self.introduced(m, self.running_node(m).repeated_introduction(id));
+                self.transmit(m, other, Handshake::Probe(introduced));
             }
         }
     }
 
-    fn introduction(&self, m: usize, to: MemberId) -> Box<Introduced> {
-        let encoded = self.running_node(m).introduction(to).encode();
-        let introduction = Introduction::decode(encoded).expect("a member has encoded it");
+    fn introduced(&self, m: usize, introduction: Introduction) -> Box<Introduced> {
+        let introduction = Introduction::decode(introduction.encode()).expect("a member has encoded it");
 
         let machine = &self.machines[m];
         let frame = machine.is_serving().then_some(machine.directory.last_append.through);
@@ -344,7 +345,8 @@ impl World {
             let response = if is_dismissed {
                 Handshake::Dismissal
             } else {
-                Handshake::Greeting { is_refused, introduced: self.introduction(m, sender.id) }
+                let introduced = self.introduced(m, self.running_node(m).introduction(sender.id));
+                Handshake::Greeting { is_refused, introduced }
             };
             self.transmit(m, sender.m, response);
         }

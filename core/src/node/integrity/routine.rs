@@ -1,7 +1,8 @@
 //! The comparisons that need no setting. They run beside the clients, and stop only the member whose keys are wrong.
 //!
 //! Each member compares its keys after a start, until a majority of the voters has confirmed them. Later the leader
-//! does so for all, from time to time, and at once if the hashes of a compaction differ, which cost nothing.
+//! does so for all: from time to time, before it sends a snapshot, and if the hashes of a compaction differ, which cost
+//! nothing.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,9 @@ const INTERVAL_NS: u64 = 600_000_000_000;
 /// Both grow by this for each byte of the data, which is about a hundred times what its hash takes.
 const PAUSE_NS_PER_BYTE: u64 = 200;
 
+/// For so long after a comparison, a snapshot needs no other one.
+const RECENT_NS: u64 = 3_000_000_000;
+
 /// A busy member hashes in short slices, between its requests.
 const PATIENCE_NS_PER_BYTE: u64 = 50;
 
@@ -30,8 +34,10 @@ const PATIENCE_NS_PER_BYTE: u64 = 50;
 const COMPACTION_INTERVAL_NS: u64 = 60_000_000_000;
 
 pub(super) struct Routine {
-    /// Whether a comparison has ended in this run, or there was nothing to compare.
-    pub has_compared_once: bool,
+    /// When the last comparison of this run has ended, or there was nothing to compare.
+    pub compared_at: Option<Instant>,
+    /// Whether a snapshot waits for the next one.
+    is_awaited: bool,
     standing: Standing,
     /// The members whose keys were last found to differ from this member's.
     differing: BTreeSet<MemberId>,
@@ -49,6 +55,11 @@ enum Standing {
     Disputed,
 }
 
+/// A member that needs a snapshot has none of the revisions that its leader compares.
+pub(super) fn can_compare(member: MemberId, view: &View<'_>, trust: &Trust) -> bool {
+    trust.is_present(member) && !(view.consensus.is_leader() && view.consensus.awaits_snapshot(member))
+}
+
 impl Routine {
     /// The comparison that begins now, if one is due.
     pub fn take_due(&mut self, now: Instant, view: &View<'_>, trust: &Trust) -> Option<IntegrityCheck> {
@@ -57,8 +68,8 @@ impl Routine {
         if self.standing == Standing::Disputed && self.differing.is_empty() {
             self.standing = Standing::Unconfirmed;
         }
-        if !members.iter().any(|member| trust.is_present(member.id)) {
-            self.has_compared_once = true;
+        if !members.iter().any(|member| can_compare(member.id, view, trust)) {
+            self.compared_at = Some(now);
             return None;
         }
 
@@ -66,10 +77,10 @@ impl Routine {
         let waited_ns = now.since_ns(self.data_at).saturating_sub(PAUSE_NS_PER_BYTE * view.state.kv.bytes());
         let is_data_due = match self.standing {
             Standing::Confirmed => leads && waited_ns >= INTERVAL_NS,
-            Standing::Unconfirmed | Standing::Disputed => !self.has_compared_once || waited_ns >= RETRY_NS,
+            Standing::Unconfirmed | Standing::Disputed => self.compared_at.is_none() || waited_ns >= RETRY_NS,
         };
 
-        if is_data_due {
+        if is_data_due || (leads && self.is_awaited) {
             self.data_at = now;
             Some(IntegrityCheck::Routine)
         } else if leads && now.since_ns(self.compaction_at) >= COMPACTION_INTERVAL_NS {
@@ -105,7 +116,8 @@ impl Integrity {
     /// Has no effect if the settings select a periodic check of etcd, with its alarm.
     pub fn add_routine(&mut self, checks: IntegrityChecks, was_restarted: bool, now: Instant) {
         self.routine = checks.periodic_ns.or(checks.compaction_ns).is_none().then(|| Routine {
-            has_compared_once: !was_restarted,
+            compared_at: (!was_restarted).then_some(now),
+            is_awaited: false,
             standing: if was_restarted { Standing::Unconfirmed } else { Standing::Confirmed },
             differing: BTreeSet::new(),
             data_at: now,
@@ -123,7 +135,18 @@ impl Integrity {
 
     /// Until then, this member cannot know whether a snapshot would replace right keys by wrong ones.
     pub fn has_compared_once(&self) -> bool {
-        self.routine.as_ref().is_none_or(|routine| routine.has_compared_once)
+        self.routine.as_ref().is_none_or(|routine| routine.compared_at.is_some())
+    }
+
+    /// Whether this member may begin a snapshot. If one `is_wanted`, it compares its keys first, since wrong ones would
+    /// have a majority afterwards.
+    pub fn allows_snapshot(&mut self, now: Instant, is_wanted: bool) -> bool {
+        let Some(routine) = &mut self.routine else { return true };
+        let is_recent = routine.compared_at.is_some_and(|at| now.since_ns(at) < RECENT_NS);
+        let is_disputed = routine.standing == Standing::Disputed;
+
+        routine.is_awaited = is_wanted && !is_recent && !is_disputed;
+        is_recent && !is_disputed
     }
 
     pub fn distrusts(&self, member: MemberId) -> bool {
@@ -177,7 +200,7 @@ impl Integrity {
 
         let was_disputed = routine.standing == Standing::Disputed;
         let outvoted = routine.judge(view, &hashes);
-        routine.has_compared_once = true;
+        routine.compared_at = Some(turn.now);
 
         let differs = |member| Note::DataDiffers { check: round.check, member, revision: own.revision };
         if outvoted.is_empty() && routine.standing == Standing::Disputed && !was_disputed {

@@ -45,7 +45,7 @@ fn is_local(url: &Url) -> bool {
 /// Renews the introductions that the probes of connections carry.
 pub(super) fn publish_introductions(node: &Node, introductions: &Introductions) {
     let others = node.acquaintances().into_iter();
-    introductions.publish(others.map(|id| (id, node.introduction(id).encode())).collect());
+    introductions.publish(others.map(|id| (id, node.repeated_introduction(id).encode())).collect());
 }
 
 /// Responds to the introduction with which a connection begins. Returns what the node has to learn from it.

@@ -8,7 +8,7 @@ use super::mishap::{damage_header, directory_of_other_cluster, write_noise};
 use super::site::{RECOVERY_NS, Site};
 use super::story::{check_intact_members, found_cluster, read_all, write};
 use super::volume::{Lineage, shrink_to};
-use super::{far_apart, hosts, operator};
+use super::{far_apart, hosts, operator, other_keys};
 use crate::plan::{MS, SECOND};
 use crate::small::cluster::{Cluster, LEDGER_NS};
 use crate::small::{Outcome, require};
@@ -22,7 +22,7 @@ pub(super) const OLDER_COPY: &str = "an older copy of its directory";
 type Course = fn(&mut Site<'_>) -> Outcome;
 
 /// Each with its weight, its number of voters and its name. In the heavy ones, few runs reach the moment that matters.
-const COURSES: [(u32, usize, &str, Course); 15] = [
+const COURSES: [(u32, usize, &str, Course); 17] = [
     (4, 3, "forget an election", forget_an_election),
     (1, 3, "found again without the survivor", found_again_without_the_survivor),
     (1, 3, "serve alone unnoticed", serve_alone_unnoticed),
@@ -38,6 +38,8 @@ const COURSES: [(u32, usize, &str, Course); 15] = [
     (4, 3, "meet after a distant fork", far_apart::meet_after_a_distant_fork),
     (2, 3, "meet copies from before the growth late", far_apart::meet_copies_from_before_the_growth_late),
     (1, 3, "forget the force flag", far_apart::forget_the_force_flag),
+    (1, 3, "restore twice with a wrong clock", far_apart::restore_twice_with_a_wrong_clock),
+    (3, 3, "have other keys", other_keys::have_other_keys),
 ];
 
 /// These courses leave members of several histories behind, so no storm can follow, and no rest.
@@ -201,7 +203,7 @@ fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
     [1, 2].into_iter().try_for_each(|m| read_all(site, m))
 }
 
-/// Two copies are a majority of the cluster as it was. If the others start late, the smaller side stops.
+/// Two copies are a majority of the cluster as it was. They have no clients, so they stop if the others start late.
 fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
     site.machines().for_each(|m| keep_log(site, m, true));
     found_cluster(site, false)?;
@@ -227,6 +229,7 @@ fn return_to_copies_from_before_the_growth(site: &mut Site<'_>) -> Outcome {
         site.exchange_directory(m, copy, OLDER_COPY);
         site.start(m)?;
     }
+    site.cluster.load.interval_ns = None;
     let delay = *site.cluster.rng.pick(&[SECOND, 10 * SECOND]);
     site.pass(delay)?;
     site.start_all(2..5)?;

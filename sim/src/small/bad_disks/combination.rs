@@ -9,7 +9,7 @@ use super::advice::{self, Help};
 use super::site::{RECOVERY_NS, STEP_NS, Site};
 use super::story::{read_all, shuffled, wait_for_all, write};
 use super::volume::{Lineage, Volume, return_with_volumes};
-use super::{hosts, operator};
+use super::{hosts, operator, splits};
 use crate::plan::SECOND;
 use crate::rng::Rng;
 use crate::small::cluster::Cluster;
@@ -67,9 +67,25 @@ impl Combination {
         }
     }
 
+    /// Few of all combinations have two sides that can work. So in half of these, a side has volumes of one kind.
+    pub fn of_split(seed: u64) -> Combination {
+        let rng = &mut Rng::named(seed, "split");
+        let mut combination = Combination::of_seed(seed);
+        if rng.chance(0.5) {
+            let kinds = [*rng.pick(&Volume::ALL), Volume::Intact];
+            combination.volumes.fill_with(|| *rng.pick(&kinds));
+        }
+        combination
+    }
+
     /// Returns what the operator had to do.
     pub fn run(&self, seed: u64, keep: Keep) -> Run<Help> {
         SmallWorld::Volumes.run_script(seed, keep, |cluster| self.play(cluster))
+    }
+
+    /// Lets the volumes form sides that meet late. Returns the number of those that have written.
+    pub fn run_split(&self, seed: u64, keep: Keep) -> Run<usize> {
+        SmallWorld::Splits.run_course(seed, keep, |cluster| splits::play(self, cluster))
     }
 
     pub(in crate::small) fn play(&self, cluster: &mut Cluster) -> Outcome<Help> {

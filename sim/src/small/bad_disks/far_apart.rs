@@ -1,14 +1,19 @@
 //! Courses in which two sides have gone on for long before they meet. Neither may lose an acknowledged write.
 
 use holdfast_core::Request;
+use holdfast_core::internal::lineage::Numbering;
 use holdfast_core::request::CompactRequest;
 
 use super::beyond::{MANY_WRITES, OLDER_COPY, keep_log};
+use super::mishap::identity_of;
 use super::operator;
 use super::site::{RECOVERY_NS, Site};
-use super::story::{found_cluster, read_all, write};
+use super::splits::{highest_revision, put};
+use super::story::{found_cluster, read_all, shuffled, wait_for_all, write};
 use crate::plan::SECOND;
 use crate::small::{Outcome, require};
+use crate::world::boot::bootstrap;
+use crate::world::disasters::{restored, restored_disk};
 
 /// Two members return to copies while the third is down. Either side may have the later term and the longer log.
 pub fn meet_after_a_distant_fork(site: &mut Site<'_>) -> Outcome {
@@ -106,6 +111,39 @@ pub fn forget_the_force_flag(site: &mut Site<'_>) -> Outcome {
     site.start_all([1, 2])?;
     site.pass_until(RECOVERY_NS, |site| site.follows(0))?;
     read_all(site, 0)
+}
+
+/// One backup is restored twice. Each time, one clock is a year off. Revisions must rise all the same.
+pub fn restore_twice_with_a_wrong_clock(site: &mut Site<'_>) -> Outcome {
+    const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
+    found_cluster(site, false)?;
+    let state = site.node(0).expect("all members run").state();
+    let backup = restored(state, bootstrap(0, 3).members(), Numbering::Skips);
+    write(site, 3)?;
+    site.give_up_guarantee()?;
+
+    for _ in 0..2 {
+        let used_revision = highest_revision(site);
+        let wrong = shuffled(site)[0];
+        let wrong_ms = *site.cluster.rng.pick(&[-YEAR_MS, YEAR_MS]);
+        for m in site.machines() {
+            site.cluster.lose_power(m);
+            site.cluster.set_clock(m, if m == wrong { wrong_ms } else { 0 });
+            let disk = restored_disk(identity_of(site.cluster.machine(m)), &backup, &mut site.cluster.rng);
+            site.exchange_directory(m, disk, "the restored backup");
+        }
+        site.start_all(0..3)?;
+        wait_for_all(site)?;
+
+        let revision = put(site, 0, "token")?;
+        require!(
+            "write",
+            "revisions-rise",
+            revision > Some(used_revision),
+            "a put gets revision {revision:?}, after {used_revision} was used"
+        );
+    }
+    Ok(())
 }
 
 /// Lets these members write, change their leader, compact, and restart. Their logs then no longer reach back.

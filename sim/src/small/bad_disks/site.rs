@@ -27,6 +27,9 @@ const OBJECTION_NS: u64 = SECOND;
 /// The values of an earlier cluster have numbers from this one on, which the present one never reaches.
 const FIRST_EARLIER_VALUE: u64 = 50_000_000;
 
+/// It has run a day before.
+const EARLIER_MS: i64 = 24 * 3600 * 1000;
+
 pub struct Site<'a> {
     pub cluster: &'a mut Cluster,
     /// By machine.
@@ -44,6 +47,8 @@ pub struct Site<'a> {
     pub has_members_file: bool,
     /// The number of steps that have passed.
     pub step_count: u64,
+    /// Whether its cluster has ended before that of the world began.
+    is_earlier: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -89,6 +94,7 @@ impl Site<'_> {
             alone: BTreeSet::new(),
             has_members_file: false,
             step_count: 0,
+            is_earlier: false,
         }
     }
 
@@ -101,7 +107,7 @@ impl Site<'_> {
     ) -> Outcome<SimDisk> {
         let mut earlier = Cluster::new(seed, Keep::Nothing);
         earlier.calls.value_count = FIRST_EARLIER_VALUE;
-        course(&mut Site::new(&mut earlier, size))?;
+        course(&mut Site { is_earlier: true, ..Site::new(&mut earlier, size) })?;
         Ok(earlier.machine(m).copy_files())
     }
 
@@ -223,6 +229,9 @@ impl Site<'_> {
             return Ok(());
         }
 
+        if self.is_earlier {
+            self.cluster.set_clock(m, -EARLIER_MS);
+        }
         self.cluster.start(m)?;
         self.hosts[m].is_lone_copy = self.hosts[m].copy_of.is_some_and(|it| self.node(it).is_none());
         self.check_force(m, &witnesses)?;

@@ -51,17 +51,17 @@ pub enum Lineage {
 }
 
 /// A directory, with the last revision that it surely has.
-struct VolumeCopy {
-    disk: SimDisk,
+pub struct VolumeCopy {
+    pub disk: SimDisk,
     revision: i64,
 }
 
 /// What all machines of a world have of the past.
-struct Past {
-    backup: State,
+pub struct Past {
+    pub backup: State,
     /// Whether each machine was the last member of its own earlier cluster. Otherwise they had one together.
-    shrinks: bool,
-    earlier_seed: u64,
+    pub shrinks: bool,
+    pub earlier_seed: u64,
 }
 
 impl Volume {
@@ -83,7 +83,7 @@ impl Volume {
     }
 
     /// Gives the machine `m` a volume of this kind. `copy`: the one that was taken of its own.
-    fn mount(self, site: &mut Site<'_>, m: usize, copy: SimDisk, past: &Past) -> Outcome {
+    pub(super) fn mount(self, site: &mut Site<'_>, m: usize, copy: SimDisk, past: &Past) -> Outcome {
         if self != Volume::Intact {
             site.cluster.mark_bad(m);
         }
@@ -175,7 +175,7 @@ fn can_start(cluster: &Cluster, m: usize) -> bool {
     cluster.world.refusal_of(m, &cluster.machine(m).disk).is_none()
 }
 
-fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCopy>> {
+pub fn copy_in_turn(site: &mut Site<'_>, volumes: &[Volume]) -> Outcome<Vec<VolumeCopy>> {
     let mut copies: Vec<(usize, VolumeCopy)> = Vec::new();
     for m in shuffled(site) {
         let is_cold = volumes[m] == Volume::ColdCopy
