@@ -75,7 +75,7 @@ pub enum Input {
     },
     /// Another member, whose identity the connection has verified, has introduced itself.
     Introduced(#[serde(with = "encoded")] Box<Introduction>),
-    /// A member of this cluster has expected another one at this address, and has introduced itself to that one.
+    /// A member of any cluster has expected another one at this address, and has introduced itself to that one.
     MistakenForAnother(#[serde(with = "encoded")] Box<Introduction>),
     /// Messages recently sent to `member` were lost, or may have been.
     Unreachable { member: MemberId },

@@ -18,10 +18,9 @@ mod codec;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
 use crate::ledger::{DoubtCause, Sighting};
-use crate::lineage::Lineage;
-use crate::members::Member;
+use crate::lineage::{LastChange, Lineage};
 use crate::raft::Position;
 use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
@@ -63,8 +62,14 @@ pub struct Introduction {
     /// The last time in its log, and the time of its clock. 0: unknown.
     pub(crate) logged_ms: i64,
     pub(crate) wall_ms: i64,
-    /// Those of this process. Empty if it runs 0.1.0.
-    pub(crate) client_urls: Vec<String>,
+    /// How far that clock is ahead of the receiver's, which sets this.
+    pub(crate) ahead_ms: i64,
+    /// `None`: the sender runs 0.1.0.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// A repeated introduction has none.
+    pub(crate) last_change: LastChange,
+    /// The runs that have to stop because a majority has other keys, each with its member.
+    pub(crate) differing_runs: Vec<(MemberId, u64)>,
 }
 
 /// The place of an introduction among the others: see `trust::hearings`.
@@ -101,8 +106,6 @@ pub(crate) struct Recollection {
     pub diverged_run: u64,
     /// The run of the other that has to stop because a second one is alive, or 0.
     pub duplicate_run: u64,
-    /// The run of the other that has to stop because a majority has other keys, or 0.
-    pub differing_run: u64,
 }
 
 /// Why two members must not exchange messages.
@@ -127,6 +130,11 @@ impl Introduction {
     /// The member that introduces itself.
     pub fn sender(&self) -> MemberId {
         self.from
+    }
+
+    /// Whether the sender says that it belongs to this cluster. Members of 0.1.0 name none.
+    pub fn names_cluster(&self, id: ClusterId) -> bool {
+        self.cluster_id == Some(id)
     }
 
     /// Compares the introductions of two members to each other. The order does not matter.
@@ -217,9 +225,17 @@ impl Introduction {
         !began_otherwise && (shares_a_run || shares_a_leader())
     }
 
-    /// Whether the sender has other client URLs than this entry for its id.
-    pub(crate) fn runs_beside(&self, listed: &Member) -> bool {
-        listed.is_started() && !self.client_urls.is_empty() && self.client_urls != listed.client_urls
+    pub(crate) fn compare_clock(&mut self, own_wall_ms: i64) {
+        if own_wall_ms > 0 && self.wall_ms > 0 {
+            self.ahead_ms = self.wall_ms - own_wall_ms;
+        }
+    }
+
+    /// The latest time that the sender's clock may have shown at a time of the receiver's. If that lies in the future,
+    /// the receiver's clock has been set since, and their present difference means nothing.
+    pub(crate) fn time_there(&self, unix_ms: i64, own_wall_ms: i64) -> i64 {
+        let is_comparable = (1..=own_wall_ms).contains(&unix_ms);
+        if is_comparable { unix_ms.saturating_add(self.ahead_ms.max(0)) } else { unix_ms }
     }
 
     /// The part of the lineage that every introduction has.

@@ -67,7 +67,7 @@ pub struct Leadership {
     pub revision: Revision,
 }
 
-/// The last change of a key in a log. The default stands for none.
+/// The last change of a key by a client. The default stands for none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LastChange {
     /// Its entry, or a later one of the same leadership.

@@ -3,7 +3,7 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use crate::base::{Instant, Lsn, MemberId};
+use crate::base::{ClusterId, Instant, Lsn, MemberId};
 use crate::boundary::{Effect, Effects, Input};
 use crate::peer::PeerMessage;
 use crate::raft::{Consensus, Evidence};
@@ -503,5 +503,10 @@ impl Node {
     /// The id of this member.
     pub fn id(&self) -> MemberId {
         self.config.id()
+    }
+
+    /// The id of its cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.config.identity.cluster_id
     }
 }

@@ -67,6 +67,19 @@ impl Stamps {
         self.revisions.get(revision).map(|row| self.of_row(row))
     }
 
+    /// The last change that a client has requested, unless revisions were skipped since. So that the search stays short,
+    /// a long series of expiries counts as one.
+    pub(crate) fn last_requested(&self, current: Revision) -> Option<Row> {
+        const EXPIRIES_MAX: i64 = 4096;
+        let is_requested = |row: &Row| !matches!(row.author.cause, Cause::Expiry(_));
+        let oldest = Revision((current.0 - EXPIRIES_MAX).max(0));
+
+        let search = || {
+            self.revisions.rows_from(oldest).filter(|row| is_requested(row) || row.revision == oldest).last()
+        };
+        self.revisions.get(current).filter(is_requested).or_else(search)
+    }
+
     pub(crate) fn of_row(&self, Row { revision, unix_ms, author }: Row) -> Stamp {
         Stamp { unix_ms: self.clock.counts_for(revision, unix_ms).then_some(unix_ms), author }
     }

@@ -149,12 +149,12 @@ impl State {
         skips
     }
 
-    /// There is none if revisions were skipped since, or if it has no stamp.
     pub(crate) fn last_change(&self) -> LastChange {
-        let revision = self.kv.current();
-        let Some(row) = self.kv.stamps.revisions.get(revision) else { return LastChange::default() };
+        let Some(row) = self.kv.stamps.last_requested(self.kv.current()) else {
+            return LastChange::default();
+        };
 
-        let next = self.lineage.iter().find(|leadership| leadership.revision >= revision);
+        let next = self.lineage.iter().find(|leadership| leadership.revision >= row.revision);
         let index = next.map_or(self.applied, |next| LogIndex(next.index.0.saturating_sub(1)));
         LastChange { index, unix_ms: row.unix_ms }
     }

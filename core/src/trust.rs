@@ -5,6 +5,7 @@
 //! not do.
 //!
 //! - Members with different histories or lineages refuse each other, and the odd one stops (`refusals`).
+//! - A side that has written since the other began is stopped by nothing, and both report that (`sides`).
 //! - Members that return after a forced start give way, unless their cluster has gone on (`forced_out`).
 //! - A member whose keys differ from those of a majority stops for good.
 //! - A member that may have lost the end of its log, or is an older copy, recovers from the others (`doubt`).
@@ -24,6 +25,7 @@ mod origin;
 mod processes;
 mod refusals;
 mod removal;
+mod sides;
 #[cfg(test)]
 mod tests;
 mod way_out;
@@ -32,7 +34,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::base::{LogIndex, Lsn, MemberId};
+use crate::base::{ClusterId, LogIndex, Lsn, MemberId, Revision};
 use crate::boundary::Effect;
 use crate::introduction::Introduction;
 use crate::ledger::{DoubtCause, Ledger, Skip};
@@ -74,9 +76,11 @@ pub(crate) struct Trust {
     has_explained: bool,
     peers: BTreeMap<MemberId, Peer>,
     refusals: BTreeMap<MemberId, Refusal>,
+    /// The last member of a working cluster with another id that has tried to connect.
+    other_cluster: Option<Refusal>,
     hearings: Hearings,
-    /// The revision at which this run began to serve clients.
-    first_revision: Option<i64>,
+    /// The revision at which this run began to serve clients, and the number of changes of users and members by then.
+    first_use: Option<(Revision, u64)>,
     /// The last run that has served clients from this data before this one, or 0.
     served_run: u64,
     /// The last entry with a request that the log had at the start, or that this run has applied.
@@ -92,6 +96,7 @@ pub(crate) struct Trust {
 /// What does not change during a run.
 pub(crate) struct Settings {
     pub id: MemberId,
+    pub cluster_id: ClusterId,
     pub name: String,
     pub client_urls: Vec<String>,
     /// The epoch of this run in the member's own log.
@@ -148,8 +153,9 @@ impl Trust {
             has_explained: false,
             peers: BTreeMap::new(),
             refusals: BTreeMap::new(),
+            other_cluster: None,
             hearings: Hearings::default(),
-            first_revision: None,
+            first_use: None,
             newest: None,
             differing_runs: BTreeMap::new(),
             verdict: Verdict::default(),
@@ -204,7 +210,7 @@ impl Trust {
         self.last_request = self.last_request.max(state.applied);
     }
 
-    /// A majority has other keys than this member or another one. Its introductions tell that one.
+    /// A majority has other keys than this member or another one. Its introductions tell all.
     pub fn on_outvoted(&mut self, member: MemberId) {
         if member == self.settings.id {
             self.begin_doubt(DoubtCause::DifferentData);
@@ -212,6 +218,13 @@ impl Trust {
             self.differing_runs.insert(member, peer.latest.runs.current());
         }
         self.has_news = true;
+    }
+
+    /// Whether a majority has contradicted the keys of the last run of another member.
+    pub fn is_outvoted(&self, member: MemberId) -> bool {
+        let is_last =
+            |run: &u64| self.peers.get(&member).is_none_or(|peer| peer.latest.runs.current() == *run);
+        self.differing_runs.get(&member).is_some_and(is_last)
     }
 
     pub fn tick(&mut self, has_leader: bool) {
@@ -228,15 +241,16 @@ impl Trust {
 
     /// Whether a review could change anything.
     pub fn needs_review(&self, is_serving: bool) -> bool {
-        self.is_enabled && (self.has_news || (is_serving && self.first_revision.is_none()))
+        self.is_enabled && (self.has_news || (is_serving && self.first_use.is_none()))
     }
 
     /// Draws the consequences of what this member has learned. `connected`: the members from which messages arrive,
     /// which includes those that run etcd.
     pub fn review(&mut self, own: Own<'_>, connected: &[MemberId]) -> Review {
         self.has_news = false;
-        if own.is_serving && self.first_revision.is_none() {
-            self.first_revision = Some(own.state.kv.revision());
+        if own.is_serving && self.first_use.is_none() {
+            let kv = &own.state.kv;
+            self.first_use = Some((kv.current(), kv.stamps.administration.numbers().end));
             self.newest = self.newest_at_start(own);
         }
 

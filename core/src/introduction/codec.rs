@@ -3,11 +3,11 @@
 use bytes::{Bytes, BytesMut};
 
 use super::{Exchange, Introduction, Recollection, Runs};
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::encoded::Encoded;
 use crate::ledger::{DoubtCause, Sighting};
-use crate::lineage::Lineage;
+use crate::lineage::{LastChange, Lineage};
 use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
 use crate::seen::HistoryId;
@@ -38,10 +38,7 @@ impl Introduction {
         encode_position(e, of_receiver.acknowledged);
         e.bool(of_receiver.is_removed).list_len(0).list_len(0);
 
-        e.list_len(self.first_runs.len());
-        for (member, first_run) in &self.first_runs {
-            e.u64(member.0).u64(*first_run);
-        }
+        encode_runs(e, &self.first_runs);
         e.u64(of_receiver.diverged_run);
 
         e.list_len(self.coming_voters.len());
@@ -56,8 +53,9 @@ impl Introduction {
             for (run, number) in echoes {
                 e.u64(*run).u64(*number);
             }
-            self.lineage.encode(e.i64(self.logged_ms).i64(self.wall_ms).u64(of_receiver.differing_run));
-            e.strs(&self.client_urls);
+            e.i64(self.logged_ms).i64(self.wall_ms).u64(self.cluster_id.map_or(0, |id| id.0));
+            self.lineage.encode(e.u64(self.last_change.index.0).i64(self.last_change.unix_ms));
+            encode_runs(e, &self.differing_runs);
         }
         buffer.freeze()
     }
@@ -99,7 +97,7 @@ impl Introduction {
             decode_list(d, |d| (0..item_bytes).try_for_each(|_| d.u8().map(drop)))?;
         }
 
-        introduction.first_runs = decode_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?;
+        introduction.first_runs = decode_runs(d)?;
         introduction.of_receiver.diverged_run = d.u64()?;
         introduction.coming_voters = decode_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
         introduction.of_receiver.duplicate_run = d.u64()?;
@@ -113,9 +111,10 @@ impl Introduction {
             introduction.exchange = Some(Exchange { number, echoes });
             introduction.logged_ms = d.i64()?;
             introduction.wall_ms = d.i64()?;
-            introduction.of_receiver.differing_run = d.u64()?;
+            introduction.cluster_id = Some(ClusterId(d.u64()?));
+            introduction.last_change = LastChange { index: LogIndex(d.u64()?), unix_ms: d.i64()? };
             introduction.lineage = Lineage::decode(d)?;
-            introduction.client_urls = d.strings()?;
+            introduction.differing_runs = decode_runs(d)?;
         }
         Ok(introduction)
     }
@@ -126,6 +125,17 @@ fn encode_numbers(e: &mut Encoder<'_>, numbers: impl ExactSizeIterator<Item = u6
     for number in numbers {
         e.u64(number);
     }
+}
+
+fn encode_runs(e: &mut Encoder<'_>, runs: &[(MemberId, u64)]) {
+    e.list_len(runs.len());
+    for (member, run) in runs {
+        e.u64(member.0).u64(*run);
+    }
+}
+
+fn decode_runs(d: &mut Decoder) -> Result<Vec<(MemberId, u64)>, DecodeError> {
+    decode_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))
 }
 
 fn decode_list<T>(

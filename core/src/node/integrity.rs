@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use self::routine::{Routine, can_compare};
+use self::routine::Routine;
+pub(super) use self::routine::can_compare;
 use super::requests::HashResult;
 use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};

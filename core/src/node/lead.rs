@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::disk_race::{DiskRace, LogProgress, SlowDisk};
+use super::integrity::can_compare;
 use super::pending::Event;
 use super::publish::Phase;
 use super::transfer::SnapshotSenders;
@@ -280,8 +281,13 @@ impl Node {
         }
         if let Some(Leadership { snapshots, .. }) = &mut self.leadership {
             snapshots.cancel_needless(&mut self.consensus);
-            let may_begin = self.integrity.allows_snapshot(turn.now, snapshots.has_waiting());
-            snapshots.send(turn, &View::new(&self.config, &self.machine, &self.consensus), may_begin);
+            let view = &View::new(&self.config, &self.machine, &self.consensus);
+            let is_witness = |id| can_compare(id, view, &self.trust) && !self.cluster.is_unreachable(id);
+            let may_begin = snapshots.has_waiting() && {
+                let has_witness = view.state.members.iter().any(|member| is_witness(member.id));
+                self.integrity.allows_snapshot(turn.now, has_witness)
+            };
+            snapshots.send(turn, view, may_begin);
         }
     }
 }

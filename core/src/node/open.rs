@@ -129,6 +129,7 @@ impl Config {
     fn trust_settings(&self, run: u64, has_force_flag: bool) -> Settings {
         Settings {
             id: self.id(),
+            cluster_id: self.identity.cluster_id,
             name: self.name.clone(),
             client_urls: self.client_urls.clone(),
             run,

@@ -37,7 +37,7 @@ impl Node {
         self.trust.members_in_doubt()
     }
 
-    /// In a split brain: the members of the other side that this one has met. Both sides have a leader.
+    /// In a split brain: the members of the other side that this one has met.
     pub fn other_side(&self) -> Vec<Named> {
         self.trust.other_side(self.own())
     }
@@ -72,10 +72,15 @@ impl Node {
 
     /// What this member tells the member `to` about both of them, when a connection begins.
     pub fn introduction(&self, to: MemberId) -> Introduction {
-        Introduction { lineage: self.consensus.lineage().clone(), ..self.repeated_introduction(to) }
+        let lineage = self.consensus.lineage().clone();
+        Introduction {
+            lineage,
+            last_change: self.trust.last_change(self.own()),
+            ..self.repeated_introduction(to)
+        }
     }
 
-    /// The same for an open connection, without the early leaderships of the log.
+    /// The same for an open connection, without what only strangers need.
     pub fn repeated_introduction(&self, to: MemberId) -> Introduction {
         self.trust.introduction(self.own(), to)
     }
@@ -122,7 +127,11 @@ impl Node {
     pub(super) fn set_time_of_claim(&mut self) {
         let wall_ms = self.own().wall_ms;
         let awaits_skip = self.consensus.lineage().awaits_skip();
-        self.consensus.set_wall_clock(if awaits_skip { self.trust.median_ms(wall_ms) } else { wall_ms });
+        self.consensus.set_wall_clock(if awaits_skip {
+            self.trust.middle_clocks_ms(wall_ms)[1]
+        } else {
+            wall_ms
+        });
     }
 
     pub(super) fn on_ledger(&mut self, contents: Option<Bytes>) {

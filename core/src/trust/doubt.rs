@@ -28,6 +28,10 @@ const TORN_ELECTIONS: u64 = 10;
 /// Election timeouts in which the voter with the newest log can win, before any other may.
 const HEAD_START_ELECTIONS: u64 = 3;
 
+/// Clocks disagree if they differ by more than this. Restored members then wait so long for a further one.
+const CLOCKS_APART_MS: u64 = 10_000;
+const TIE_NS: u64 = 30_000_000_000;
+
 /// How far this run has come with its doubt.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Recovery {
@@ -109,7 +113,7 @@ impl Trust {
     /// member knows to be committed, and for a while all that another voter has. A member that has met all voters
     /// demands no more than the best of them has, so a learner holds up no election.
     pub(super) fn preferred_log(&self, own: Own<'_>, connected: &[MemberId]) -> Position {
-        if self.awaits_late_voters(own, connected) {
+        if self.awaits_late_voters(own, connected) || self.awaits_another_clock(own) {
             return Position { term: Term(u64::MAX), index: LogIndex(u64::MAX) };
         }
 
@@ -149,6 +153,15 @@ impl Trust {
         };
         let is_whole_start = !self.peers.is_empty() && !self.present().any(has_kept_running);
         is_whole_start && self.other_voters(own).iter().any(is_late)
+    }
+
+    /// After a restore, the clocks decide the next revision. If they are divided, a voter that is late can break the tie.
+    fn awaits_another_clock(&self, own: Own<'_>) -> bool {
+        if !own.consensus.lineage().awaits_skip() || self.ticks >= self.ticks_in(TIE_NS) {
+            return false;
+        }
+        let [lower_ms, upper_ms] = self.middle_clocks_ms(own.wall_ms);
+        upper_ms.abs_diff(lower_ms) > CLOCKS_APART_MS && !self.missing_voters(own).is_empty()
     }
 
     fn has_met(&self, member: MemberId) -> bool {

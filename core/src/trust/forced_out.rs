@@ -55,7 +55,7 @@ impl Trust {
         let newest_ms = peers.map(|peer| peer.logged_ms).fold(own_ms, i64::max);
 
         let has_more = newest_ms > own_ms || !self.is_contained_in(own, forced);
-        has_more && newest_ms >= forced.lineage.forced_at_ms().unwrap_or(0)
+        has_more && forced.time_there(newest_ms, own.wall_ms) >= forced.lineage.forced_at_ms().unwrap_or(0)
     }
 
     /// The last time in this member's log, or 0.

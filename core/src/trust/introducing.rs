@@ -7,7 +7,7 @@ use super::{Own, Peer, Processes, Trust};
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
 use crate::ledger::{DoubtCause, Sighting};
-use crate::lineage::ClaimCause;
+use crate::lineage::{ClaimCause, LastChange};
 use crate::raft::BOOTSTRAP_TERM;
 use crate::seen::HistoryId;
 use crate::wal::frame::boot_record_of;
@@ -47,16 +47,20 @@ impl Trust {
             lineage: consensus.lineage().since(consensus.committed()),
             logged_ms: self.logged_ms(own),
             wall_ms: own.wall_ms,
-            client_urls: self.settings.client_urls.clone(),
+            ahead_ms: 0,
+            cluster_id: Some(self.settings.cluster_id),
+            last_change: LastChange::default(),
+            differing_runs: self.differing_runs.iter().map(|(member, run)| (*member, *run)).collect(),
         }
     }
 
-    /// The time by the clocks of this member and of those that it has accepted. A minority of them may be wrong.
-    pub fn median_ms(&self, wall_ms: i64) -> i64 {
+    /// The two middle ones among the clocks of this member and of those that it has accepted. They are the same one if
+    /// their number is odd. A minority of the clocks may be wrong.
+    pub fn middle_clocks_ms(&self, wall_ms: i64) -> [i64; 2] {
         let others = self.present().map(|other| other.wall_ms).filter(|wall_ms| *wall_ms > 0);
         let mut times: Vec<i64> = others.chain([wall_ms]).collect();
         times.sort_unstable();
-        times[times.len() / 2]
+        [times[(times.len() - 1) / 2], times[times.len() / 2]]
     }
 
     /// An older copy does not list the members that have joined since. One may lead, and must hear of its doubt.
@@ -79,7 +83,6 @@ impl Trust {
             is_removed: state.members.is_removed(of) || is_former,
             diverged_run: diverged.map_or(0, |refusal| refusal.introduction.runs.current()),
             duplicate_run: self.duplicate_run(of).unwrap_or(0),
-            differing_run: self.differing_runs.get(&of).copied().unwrap_or(0),
         }
     }
 
@@ -150,7 +153,7 @@ impl Trust {
     }
 
     /// Returns an index if the sender has lost entries that it has acknowledged: it has kept those up to there.
-    pub fn on_introduced(&mut self, own: Own<'_>, other: Introduction) -> Option<LogIndex> {
+    pub fn on_introduced(&mut self, own: Own<'_>, mut other: Introduction) -> Option<LogIndex> {
         let from = other.from;
         let is_member = own.state.members.get(from).is_some();
         let is_kept = self.peers.contains_key(&from) || self.hearings.contains(from);
@@ -160,6 +163,7 @@ impl Trust {
         }
 
         self.has_news = true;
+        other.compare_clock(own.wall_ms);
         let judgement = self.judge(own, &other);
         let own_run = self.public_epoch(self.settings.run);
         let hearing = self.hearings.on_heard(&other, judgement.is_err(), own_run, self.now());
@@ -169,8 +173,12 @@ impl Trust {
         }
         self.refusals.remove(&from);
         self.recall_first_runs(&other);
-        if other.of_receiver.differing_run == own_run {
-            self.begin_doubt(DoubtCause::DifferentData);
+        for &(member, run) in &other.differing_runs {
+            if (member, run) == (self.settings.id, own_run) {
+                self.begin_doubt(DoubtCause::DifferentData);
+            } else if own.state.members.get(member).is_some() {
+                self.differing_runs.entry(member).and_modify(|known| *known = run.max(*known)).or_insert(run);
+            }
         }
 
         let mine = self.introduction(own, from);

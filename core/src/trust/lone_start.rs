@@ -59,7 +59,12 @@ impl Trust {
     }
 
     /// Usually, an address is just out of date. But the cluster may also have replaced this member by the other one.
-    pub fn on_mistaken_for_another(&mut self, own: Own<'_>, other: Introduction) {
+    pub fn on_mistaken_for_another(&mut self, own: Own<'_>, mut other: Introduction) {
+        other.compare_clock(own.wall_ms);
+        if other.cluster_id.is_some_and(|id| id != self.settings.cluster_id) {
+            return self.on_other_cluster(other);
+        }
+
         let has_same_history = self.history(own).is_none_or(|history| other.history == Some(history));
         let is_outdated = self.is_overtaken_by(own, &other) && !self.has_written_without(own, &other);
         if self.awaits_objections() && has_same_history && is_outdated {
@@ -71,7 +76,12 @@ impl Trust {
     }
 
     pub(super) fn grounds_of_claim(&self, own: Own<'_>) -> Option<Grounds> {
-        let claim = self.refusals.values().find(|refusal| self.is_claimed_by(own, refusal))?;
+        // A cluster gets another id by a restore. The flags of its first member still found the old one.
+        let is_new = self.history(own).unwrap_or_default().count() == 0;
+        let other_cluster = self.other_cluster.as_ref();
+        let restored = other_cluster.filter(|it| is_new && !self.has_written_without(own, &it.introduction));
+
+        let claim = self.refusals.values().find(|refusal| self.is_claimed_by(own, refusal)).or(restored)?;
         let by = self.named(own, claim.introduction.from);
         Some(Grounds::new(Reason::Claimed { by: by.clone() }, Remedy::Choose(by)))
     }
@@ -115,8 +125,13 @@ impl Trust {
         let is_founder =
             !origin.former_members.is_empty() || (origin.is_restored && origin.members.iter().count() == 1);
 
-        let is_untouched = |first| own.state.kv.revision() == first && own.state.members.iter().count() == 1;
-        is_founder && self.first_revision.is_none_or(is_untouched)
+        let stamps = &own.state.kv.stamps;
+        let is_untouched = |(revision, admin_count)| {
+            stamps.last_requested(own.state.kv.current()).is_none_or(|row| row.revision <= revision)
+                && stamps.administration.numbers().end == admin_count
+                && own.state.members.iter().count() == 1
+        };
+        is_founder && self.first_use.is_none_or(is_untouched)
     }
 }
 

@@ -5,7 +5,7 @@ use super::{Own, Peer, Trust};
 use crate::base::MemberId;
 use crate::introduction::{Introduction, Objection};
 use crate::ledger::DoubtCause;
-use crate::verdict::{Grounds, Named, NextStep, Reason, Refused, Remedy, Verdict};
+use crate::verdict::{Grounds, NextStep, Reason, Remedy, Verdict};
 
 /// How long a refusal counts. A member that is refused tries again in less than half of this time.
 const REFUSAL_NS: u64 = 12_000_000_000;
@@ -68,6 +68,7 @@ impl Trust {
     pub(super) fn review_refusals(&mut self, own: Own<'_>) {
         let oldest_tick = self.ticks.saturating_sub(self.ticks_in(REFUSAL_NS));
         self.refusals.retain(|_, refusal| refusal.tick >= oldest_tick);
+        self.other_cluster.take_if(|refusal| refusal.tick < oldest_tick);
         self.hearings.forget_before(self.ticks.saturating_sub(self.ticks_in(HEARING_NS)));
 
         if self.awaits_objections() && self.grounds_of_claim(own).is_some() {
@@ -91,6 +92,13 @@ impl Trust {
         let Outvoting { reason, may_be_late } = outvotings.min_by_key(|outvoting| outvoting.may_be_late)?;
         if may_be_late {
             return Some(Verdict::Wait(Grounds { reason, next_step: NextStep::default() }));
+        }
+
+        // The others may have old volumes, or be copies. So its own side may return.
+        let lacks_its_writes =
+            |it: &Refusal| it.introduction.has_leader && self.has_written_without(own, &it.introduction);
+        if let Some(other) = self.refusal_by(lacks_its_writes) {
+            return Some(Verdict::Wait(Grounds::new(reason, Remedy::Choose(self.named(own, other)))));
         }
 
         let lists_this_member = |Refusal { introduction: other, .. }: &Refusal| {
@@ -159,12 +167,6 @@ impl Trust {
         })
     }
 
-    /// Whether this member has changed a key since the cluster of `other` began.
-    pub(super) fn has_written_without(&self, own: Own<'_>, other: &Introduction) -> bool {
-        let change = own.state.last_change().max(self.origin.last_write);
-        own.consensus.lineage().has_changed_apart_from(&other.lineage, change)
-    }
-
     /// Whether a cluster without a restore or a forced start has this member as a voter that has run there. One that
     /// this member's history has removed is the one that is out of date.
     fn has_served_with(&self, own: Own<'_>, refusal: &Refusal) -> bool {
@@ -180,15 +182,8 @@ impl Trust {
     /// Until the others have a leader, they may be the next to be restored.
     fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Outvoting> {
         let voters: Vec<MemberId> = own.state.members.voters().map(|voter| voter.id).collect();
-
-        // A copy at another address does not show that a member with which this one has written is gone.
-        let is_copy = |Refusal { introduction: other, .. }: &Refusal| {
-            let listed = self.origin.members.get(other.from);
-            listed.is_some_and(|it| other.runs_beside(it)) && self.has_written_without(own, other)
-        };
         // During a replay, the voters are those of an earlier time.
-        self.outvoted_by(own, &voters)
-            .filter(|_| own.is_replayed() && !self.foreign_among(&voters).any(is_copy))
+        self.outvoted_by(own, &voters).filter(|_| own.is_replayed())
     }
 
     /// `None` unless a majority of these voters has another history, and a leader.
@@ -210,27 +205,5 @@ impl Trust {
         let absent = members.iter().filter(|member| !self.is_present(**member));
         let refusals = absent.filter_map(|member| self.refusals.get(member));
         refusals.filter(|refusal| refusal.objection.is_foreign())
-    }
-
-    /// The members that work in another history than this one, while both have a leader.
-    pub fn other_side(&self, own: Own<'_>) -> Vec<Named> {
-        let is_working = |refusal: &&Refusal| {
-            refusal.objection.is_foreign() && refusal.introduction.has_leader && own.consensus.hears_leader()
-        };
-        self.all_named(own, self.refusals.values().filter(is_working).map(|it| it.introduction.from))
-    }
-
-    /// The refusals that the status reports. An error there makes a member look unhealthy, so one with a leader only
-    /// reports a second cluster.
-    pub fn refused(&self, own: Own<'_>) -> impl Iterator<Item = Refused> {
-        let matters = move |refusal: &&Refusal| {
-            !own.consensus.hears_leader()
-                || refusal.introduction.has_leader
-                || self.is_claimed_by(own, refusal)
-        };
-        self.refusals.values().filter(matters).map(move |refusal| Refused {
-            member: self.named(own, refusal.introduction.from),
-            objection: refusal.objection,
-        })
     }
 }

@@ -58,7 +58,12 @@ impl PeerService {
         let hello = Hello::decode(first.hello).map_err(|error| refuse(MemberId(0), error))?;
         let checked = hello.check(identity.cluster_id, identity.member_id, None);
         let introduction = introduction_in(&first.messages);
-        if let (Err(HelloError::Member { .. }), Ok(introduction)) = (&checked, &introduction) {
+        let is_misdirected = |introduction: &&Introduction| match checked {
+            Err(HelloError::Member { .. }) => true,
+            Err(HelloError::Cluster { remote, .. }) => introduction.names_cluster(remote),
+            _ => false,
+        };
+        if let Some(introduction) = introduction.as_ref().ok().filter(is_misdirected) {
             self.shared.introductions.report_misdirected(introduction.clone()).await;
         }
 

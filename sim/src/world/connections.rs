@@ -331,7 +331,7 @@ impl World {
 
     fn on_hello(&mut self, m: usize, sender: Sender, to: MemberId, introduced: Introduced) {
         let node = self.running_node(m);
-        if to != node.id() {
+        if to != node.id() || !introduced.introduction.names_cluster(node.cluster_id()) {
             let input = Input::MistakenForAnother(Box::new(introduced.introduction));
             return self.machines.add_input(&mut self.env, m, input);
         }

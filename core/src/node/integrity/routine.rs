@@ -56,8 +56,9 @@ enum Standing {
 }
 
 /// A member that needs a snapshot has none of the revisions that its leader compares.
-pub(super) fn can_compare(member: MemberId, view: &View<'_>, trust: &Trust) -> bool {
-    trust.is_present(member) && !(view.consensus.is_leader() && view.consensus.awaits_snapshot(member))
+pub(in crate::node) fn can_compare(member: MemberId, view: &View<'_>, trust: &Trust) -> bool {
+    let lags = view.consensus.is_leader() && view.consensus.awaits_snapshot(member);
+    trust.is_present(member) && !trust.is_outvoted(member) && !lags
 }
 
 impl Routine {
@@ -65,7 +66,10 @@ impl Routine {
     pub fn take_due(&mut self, now: Instant, view: &View<'_>, trust: &Trust) -> Option<IntegrityCheck> {
         let members = &view.state.members;
         self.differing.retain(|member| !members.is_removed(*member));
-        if self.standing == Standing::Disputed && self.differing.is_empty() {
+        // Another member may have found a majority, at a revision that only it can compare with all.
+        if self.standing == Standing::Disputed
+            && self.differing.iter().all(|member| trust.is_outvoted(*member))
+        {
             self.standing = Standing::Unconfirmed;
         }
         if !members.iter().any(|member| can_compare(member.id, view, trust)) {
@@ -80,7 +84,7 @@ impl Routine {
             Standing::Unconfirmed | Standing::Disputed => self.compared_at.is_none() || waited_ns >= RETRY_NS,
         };
 
-        if is_data_due || (leads && self.is_awaited) {
+        if is_data_due || (leads && std::mem::take(&mut self.is_awaited)) {
             self.data_at = now;
             Some(IntegrityCheck::Routine)
         } else if leads && now.since_ns(self.compaction_at) >= COMPACTION_INTERVAL_NS {
@@ -138,15 +142,15 @@ impl Integrity {
         self.routine.as_ref().is_none_or(|routine| routine.compared_at.is_some())
     }
 
-    /// Whether this member may begin a snapshot. If one `is_wanted`, it compares its keys first, since wrong ones would
-    /// have a majority afterwards.
-    pub fn allows_snapshot(&mut self, now: Instant, is_wanted: bool) -> bool {
+    /// Whether this member may begin a snapshot. If another member could contradict it, it compares its keys first,
+    /// since wrong ones would have a majority afterwards.
+    pub fn allows_snapshot(&mut self, now: Instant, has_witness: bool) -> bool {
         let Some(routine) = &mut self.routine else { return true };
         let is_recent = routine.compared_at.is_some_and(|at| now.since_ns(at) < RECENT_NS);
         let is_disputed = routine.standing == Standing::Disputed;
 
-        routine.is_awaited = is_wanted && !is_recent && !is_disputed;
-        is_recent && !is_disputed
+        routine.is_awaited = has_witness && !is_recent && !is_disputed;
+        !routine.is_awaited && !is_disputed
     }
 
     pub fn distrusts(&self, member: MemberId) -> bool {

@@ -22,7 +22,7 @@ impl VerdictLog {
             error!(
                 %member,
                 remedy = "run `holdfastctl why split`, and see docs/operate/split-brain.md",
-                "split brain: another member has a leader in another history"
+                "split brain: another member has gone on in another history"
             );
         }
     }

@@ -3,14 +3,19 @@
 
 use std::borrow::Cow;
 use std::io;
+use std::path::Path;
 
 use holdfast_api::replacement::{self, Replacement, WrongFiles};
+use holdfast_core::Options;
 use thiserror::Error;
 use tracing::{info, warn};
 
 use super::error::ServeError;
 use crate::config::{ClusterSettings, ClusterState, Discovery, ServerConfig};
-use crate::disk::data_dir::{Cause, ChosenLog, DataDir};
+use crate::disk::RealDisk;
+use crate::disk::data_dir::{Cause, ChosenLog, DataDir, MEMBER};
+use crate::disk::durable::FlushMethod;
+use crate::disk::ledger_writer::read_ledger;
 
 /// Why the recorded replacement is not carried out.
 #[derive(Debug, Error)]
@@ -19,6 +24,8 @@ pub enum ReplacementMismatch {
     Unreadable(io::Error),
     #[error("its file `replacement` is for the member {0:?}, which has another name and other peer URLs")]
     OtherMember(String),
+    #[error("--force-new-cluster is still in its settings, and must be taken out first")]
+    ForceFlag,
     #[error(transparent)]
     Files(WrongFiles),
 }
@@ -30,13 +37,18 @@ pub fn prepare(config: &ServerConfig) -> Result<Cow<'_, ServerConfig>, ServeErro
     let refuse = |mismatch| ServeError::Replacement { data_dir: dir.clone(), mismatch };
 
     // An operator who forces a new cluster wants this data, and not that of the others.
-    if config.cluster.force_new_cluster {
+    let has_force_flag = config.cluster.force_new_cluster;
+    if has_force_flag && !has_acted_before(dir) {
         return Ok(Cow::Borrowed(config));
     }
     let recorded = Replacement::read(dir).map_err(|error| refuse(ReplacementMismatch::Unreadable(error)))?;
     let Some(replacement @ Replacement { new_id: Some(new_id), .. }) = recorded else {
         return Ok(Cow::Borrowed(config));
     };
+
+    if has_force_flag {
+        return Err(refuse(ReplacementMismatch::ForceFlag));
+    }
 
     let mut directory = DataDir::inspect_remains(dir, wal_dir)?;
     let owners = replacement::owners(&directory.member, &directory.wal);
@@ -70,6 +82,12 @@ pub fn complete(config: &ServerConfig) {
     if let Err(error) = (Replacement { new_id: None, ..replacement }).write(dir) {
         warn!(%error, "cannot record that the replacement has joined");
     }
+}
+
+/// Whether the last start has had `--force-new-cluster`.
+fn has_acted_before(data_dir: &Path) -> bool {
+    let ledger = read_ledger(&RealDisk::new(&data_dir.join(MEMBER), FlushMethod::Never));
+    Options { ledger, ..Options::default() }.ignores_force()
 }
 
 fn is_for(replacement: &Replacement, settings: &ClusterSettings) -> bool {

@@ -22,7 +22,7 @@ pub(super) const OLDER_COPY: &str = "an older copy of its directory";
 type Course = fn(&mut Site<'_>) -> Outcome;
 
 /// Each with its weight, its number of voters and its name. In the heavy ones, few runs reach the moment that matters.
-const COURSES: [(u32, usize, &str, Course); 17] = [
+const COURSES: [(u32, usize, &str, Course); 20] = [
     (4, 3, "forget an election", forget_an_election),
     (1, 3, "found again without the survivor", found_again_without_the_survivor),
     (1, 3, "serve alone unnoticed", serve_alone_unnoticed),
@@ -40,6 +40,9 @@ const COURSES: [(u32, usize, &str, Course); 17] = [
     (1, 3, "forget the force flag", far_apart::forget_the_force_flag),
     (1, 3, "restore twice with a wrong clock", far_apart::restore_twice_with_a_wrong_clock),
     (3, 3, "have other keys", other_keys::have_other_keys),
+    (1, 3, "outvote other keys while lagging", other_keys::outvote_other_keys_while_lagging),
+    (1, 3, "meet old volumes in the majority", far_apart::meet_old_volumes_in_the_majority),
+    (1, 3, "let a lease expire on an old volume", far_apart::let_a_lease_expire_on_an_old_volume),
 ];
 
 /// These courses leave members of several histories behind, so no storm can follow, and no rest.
@@ -93,11 +96,7 @@ fn forget_an_election(site: &mut Site<'_>) -> Outcome {
 /// The machines of removed members are emptied, and start with their old flags. The last member ignores them.
 fn found_again_without_the_survivor(site: &mut Site<'_>) -> Outcome {
     found_cluster(site, false)?;
-    for m in [1, 2] {
-        site.cluster.mark_bad(m);
-        operator::remove(site, m)?;
-        site.pass(5 * SECOND)?;
-    }
+    [1, 2].into_iter().try_for_each(|m| operator::shrink_by(site, m))?;
     (0..3).for_each(|m| site.cluster.lose_power(m));
 
     site.cluster.load.interval_ns = None;
@@ -177,6 +176,8 @@ fn return_with_an_abandoned_fork(site: &mut Site<'_>) -> Outcome {
     site.cluster.mark_bad(0);
     site.cluster.network.cut_off.insert(0);
     site.cluster.stop(0);
+    let ahead_ms = *site.cluster.rng.pick(&[0, 3_600_000]);
+    site.cluster.set_clock(0, ahead_ms);
     site.cluster.machine_mut(0).flags.is_forced = true;
     site.start(0)?;
     site.pass(5 * SECOND)?;
@@ -324,13 +325,14 @@ fn return_with_a_fork_that_one_voter_sees(site: &mut Site<'_>) -> Outcome {
 
     let has_way_out = |site: &Site<'_>| {
         let Some(node) = site.node(forked) else { return true };
-        node.verdict().grounds().is_some_and(|grounds| grounds.next_step.remedy == Some(Remedy::Replace))
+        let remedy = node.verdict().grounds().and_then(|grounds| grounds.next_step.remedy.as_ref());
+        matches!(remedy, Some(Remedy::Replace | Remedy::Choose(_)))
     };
     require!(
         "no_progress",
         "fork-asks-for-replacement",
         site.pass_until(20 * SECOND, has_way_out)?,
-        "m{forked} has another log, but neither stops nor asks for its replacement"
+        "m{forked} has another log, but neither stops nor asks for an operator"
     );
     Ok(())
 }

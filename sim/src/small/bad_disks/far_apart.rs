@@ -1,11 +1,12 @@
 //! Courses in which two sides have gone on for long before they meet. Neither may lose an acknowledged write.
 
 use holdfast_core::Request;
+use holdfast_core::base::LeaseId;
 use holdfast_core::internal::lineage::Numbering;
-use holdfast_core::request::CompactRequest;
+use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest};
 
 use super::beyond::{MANY_WRITES, OLDER_COPY, keep_log};
-use super::mishap::identity_of;
+use super::mishap::{directory_of_other_cluster, identity_of};
 use super::operator;
 use super::site::{RECOVERY_NS, Site};
 use super::splits::{highest_revision, put};
@@ -132,7 +133,11 @@ pub fn restore_twice_with_a_wrong_clock(site: &mut Site<'_>) -> Outcome {
             let disk = restored_disk(identity_of(site.cluster.machine(m)), &backup, &mut site.cluster.rng);
             site.exchange_directory(m, disk, "the restored backup");
         }
-        site.start_all(0..3)?;
+        for m in shuffled(site) {
+            site.start(m)?;
+            let pause_ns = *site.cluster.rng.pick(&[0, 5 * SECOND]);
+            site.pass(pause_ns)?;
+        }
         wait_for_all(site)?;
 
         let revision = put(site, 0, "token")?;
@@ -143,6 +148,73 @@ pub fn restore_twice_with_a_wrong_clock(site: &mut Site<'_>) -> Outcome {
             "a put gets revision {revision:?}, after {used_revision} was used"
         );
     }
+    Ok(())
+}
+
+/// Two hosts get the volumes of an earlier cluster. The third has all later writes, and waits until theirs are back.
+pub fn meet_old_volumes_in_the_majority(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    write(site, 3)?;
+    site.give_up_guarantee()?;
+    site.cluster.load.interval_ns = None;
+
+    let seed = site.cluster.rng.next();
+    let mut originals = Vec::new();
+    for m in [1, 2] {
+        site.cluster.stop(m);
+        originals.push((m, site.cluster.machine(m).copy_files()));
+        site.exchange_directory(m, directory_of_other_cluster(seed, 3, m, false)?, "an old volume");
+    }
+    site.start_all([1, 2])?;
+    site.pass(20 * SECOND)?;
+
+    require!("halt", "written-member-waits", site.node(0).is_some(), "old volumes have stopped m0");
+    let reports = |m: usize| site.node(m).is_some_and(|node| !node.other_side().is_empty());
+    require!(
+        "report",
+        "split-without-a-leader-is-reported",
+        (0..3).all(reports),
+        "a member reports no split"
+    );
+
+    for (m, original) in originals {
+        site.cluster.stop(m);
+        site.exchange_directory(m, original, "its own directory back");
+    }
+    site.start_all([1, 2])?;
+    let has_recovered = site.pass_until(RECOVERY_NS, |site| (0..3).all(|m| site.follows(m)))?;
+    require!("no_progress", "right-volumes-recover", has_recovered, "the right volumes form no cluster");
+    Ok(())
+}
+
+/// The only voter of an earlier cluster runs unnoticed, and deletes a key when its lease ends. That is no use of it.
+pub fn let_a_lease_expire_on_an_old_volume(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    site.give_up_guarantee()?;
+    site.cluster.load.interval_ns = None;
+
+    let old = Site::of_earlier_cluster(site.cluster.rng.next(), 3, 0, |earlier| {
+        found_cluster(earlier, false)?;
+        earlier.pass(5 * SECOND)?;
+        [1, 2].into_iter().try_for_each(|m| operator::shrink_by(earlier, m))?;
+        earlier.cluster.load.interval_ns = None;
+
+        let lease = LeaseId(7);
+        let put = PutRequest { lease, ..earlier.cluster.calls.put("lock", 8) };
+        for request in [Request::LeaseGrant(LeaseGrantRequest { id: lease, ttl: 5 }), Request::Put(put)] {
+            earlier.cluster.succeed(0, request, "it leads")?;
+        }
+        Ok(())
+    })?;
+    site.cluster.lose_power(0);
+    site.cluster.network.cut_off.insert(0);
+    site.exchange_directory(0, old, "an old volume");
+    site.start(0)?;
+    site.pass(15 * SECOND)?;
+
+    site.cluster.network.cut_off.clear();
+    site.pass(20 * SECOND)?;
+    require!("identity", "expiry-is-no-use", site.node(0).is_none(), "m0 goes on with its old volume");
     Ok(())
 }
 

@@ -50,6 +50,13 @@ pub fn remove(site: &mut Site<'_>, m: usize) -> Outcome {
     change(site, &Request::MemberRemove { id }, |members| members.is_removed(id))
 }
 
+/// Removes a running member for good, and leaves the others time to allow the next change.
+pub fn shrink_by(site: &mut Site<'_>, m: usize) -> Outcome {
+    site.cluster.mark_bad(m);
+    remove(site, m)?;
+    site.pass(5 * SECOND)
+}
+
 /// Repeats `move-leader` once a second, until the machine `m` leads.
 pub fn hand_over_to(site: &mut Site<'_>, m: usize) -> Outcome {
     let target = site.cluster.id(m);

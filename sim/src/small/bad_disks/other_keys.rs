@@ -8,7 +8,7 @@ use super::beyond::{MANY_WRITES, keep_log};
 use super::operator;
 use super::site::{RECOVERY_NS, Site};
 use super::splits::put;
-use super::story::{found_cluster, read_all, write};
+use super::story::{found_cluster, read_all, shuffled, write};
 use crate::plan::{PlantedFault, SECOND};
 use crate::small::calls::get;
 use crate::small::member::Exit;
@@ -24,15 +24,10 @@ const INTERVAL_NS: u64 = 605 * SECOND;
 pub fn have_other_keys(site: &mut Site<'_>) -> Outcome {
     let needs_snapshot = site.cluster.rng.chance(0.4);
     site.machines().for_each(|m| keep_log(site, m, !needs_snapshot));
-    found_cluster(site, false)?;
-    site.cluster.end_checks();
-    site.cluster.load.interval_ns = None;
-    site.pass(SECOND)?;
-
-    let leader = site.machines().find(|m| site.leads(*m)).expect("the cluster works");
-    let [altered, third] = [1, 2].map(|distance| (leader + distance) % 3);
+    let leader = found_idle_cluster(site)?;
+    let third = (leader + 1) % 3;
     site.cluster.stop(third);
-    alter(site, leader, altered)?;
+    let altered = alter(site, leader)?;
     if needs_snapshot {
         return send_no_snapshot(site, [altered, leader, third]);
     }
@@ -69,20 +64,57 @@ pub fn have_other_keys(site: &mut Site<'_>) -> Outcome {
     [leader, third].into_iter().try_for_each(|m| read_all(site, m))
 }
 
-/// Puts a value that changes on its way to the only follower.
-fn alter(site: &mut Site<'_>, leader: usize, follower: usize) -> Outcome {
-    // The leader then sends no more entries to the member that is down.
+/// Only the member that lags can compare its keys with those of both others. Its result must end their dispute too.
+pub fn outvote_other_keys_while_lagging(site: &mut Site<'_>) -> Outcome {
+    site.machines().for_each(|m| keep_log(site, m, false));
+    let leader = found_idle_cluster(site)?;
+    let altered = alter(site, leader)?;
+    let lagging = 3 - leader - altered;
+
+    put(site, leader, "filler")?;
+    site.pass(SECOND)?;
+    site.cluster.stop(lagging);
+    for _ in 0..MANY_WRITES {
+        put(site, leader, "filler")?;
+    }
+    site.machines().for_each(|m| site.cluster.stop(m));
+    for m in shuffled(site) {
+        site.start(m)?;
+        let pause_ns = *site.cluster.rng.pick(&[0, 8 * SECOND]);
+        site.pass(pause_ns)?;
+    }
+
+    site.pass(20 * SECOND)?;
+    require!("corruption", "lagging-member-decides", site.node(altered).is_none(), "m{altered} goes on");
+    [leader, lagging].into_iter().try_for_each(|m| read_all(site, m))
+}
+
+/// Returns its leader.
+fn found_idle_cluster(site: &mut Site<'_>) -> Outcome<usize> {
+    found_cluster(site, false)?;
+    site.cluster.end_checks();
+    site.cluster.load.interval_ns = None;
+    site.pass(SECOND)?;
+    Ok(site.machines().find(|m| site.leads(*m)).expect("the cluster works"))
+}
+
+/// Puts a value that changes on its way to one follower. Returns that one.
+fn alter(site: &mut Site<'_>, leader: usize) -> Outcome<usize> {
+    // The leader then sends no more entries to a member that is down.
     put(site, leader, "filler")?;
     put(site, leader, "filler")?;
     site.pass(3 * SECOND)?;
-    site.cluster.mark_bad(follower);
-    site.hosts[follower].has_no_clients = true;
 
     site.cluster.world.env.plan.planted = Some(PlantedFault::DivergentValue);
-    put(site, leader, KEY)?;
+    let written = put(site, leader, KEY);
     site.cluster.world.env.plan.planted = None;
-    assert_eq!(site.cluster.world.checks.divergent, Some(site.cluster.id(follower)), "the value has changed");
-    Ok(())
+    written?;
+
+    let world = &site.cluster.world;
+    let altered = world.checks.divergent_member(&world.machines).expect("a follower runs");
+    site.cluster.mark_bad(altered);
+    site.hosts[altered].has_no_clients = true;
+    Ok(altered)
 }
 
 /// The altered member leads when the third one needs a snapshot. With that, the wrong value would have a majority.

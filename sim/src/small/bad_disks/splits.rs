@@ -100,7 +100,7 @@ fn live_and_fail(site: &mut Site<'_>, marks: &mut Marks, mut volumes: Vec<Volume
         Nothing => {}
         GrownFromOne => copies = early.into_iter().map(|copy| copy.directory).collect(),
         GrownByTwo => (0..2).try_for_each(|_| grow(site))?,
-        ShrunkByTwo => shuffled(site)[..2].iter().try_for_each(|m| shrink(site, *m))?,
+        ShrunkByTwo => shuffled(site)[..2].iter().try_for_each(|m| operator::shrink_by(site, *m))?,
     }
     site.cluster.load.interval_ns = None;
     site.give_up_guarantee()?;
@@ -132,12 +132,6 @@ fn grow(site: &mut Site<'_>) -> Outcome {
     keep_log(site, m, false);
     operator::add_learner(site, m)?;
     operator::promote(site, m)?;
-    site.pass(6 * SECOND)
-}
-
-fn shrink(site: &mut Site<'_>, m: usize) -> Outcome {
-    site.cluster.mark_bad(m);
-    operator::remove(site, m)?;
     site.pass(6 * SECOND)
 }
 
@@ -222,28 +216,30 @@ fn check_revisions(site: &Site<'_>, sides: &[Side], volumes: &[Volume], used_rev
     Ok(())
 }
 
-/// Two sides both report their split, if one of them lists a member of the other.
+/// A side reports a member that lists one of its machines. With the same cluster id, that member learns of it too.
 fn check_reports(site: &Site<'_>, sides: &[Side]) -> Outcome {
     let cluster_id = |m: usize| match site.hosts[m].lineage {
         Lineage::Earlier(_) => bootstrap(0, site.size).cluster_id(),
         _ => site.cluster.machine(m).flags.cluster_id,
     };
     let lists = |m: usize, other: usize| {
-        let is_listed =
-            site.node(m).is_some_and(|node| node.state().members.get(site.cluster.id(other)).is_some());
-        cluster_id(m) == cluster_id(other) && is_listed
+        site.node(m).is_some_and(|node| node.state().members.get(site.cluster.id(other)).is_some())
     };
-    let sides: Vec<Machines> = sides.iter().map(|side| side.machines(site)).collect();
-    let reports =
-        |side: &Machines| side.iter().any(|m| site.node(*m).is_some_and(|it| !it.other_side().is_empty()));
+    let reports = |side: &Side| {
+        side.machines(site).iter().any(|m| site.node(*m).is_some_and(|node| !node.other_side().is_empty()))
+    };
 
-    for (side, other) in sides.iter().flat_map(|side| std::iter::repeat(side).zip(&sides)) {
-        let have_met = side != other && side.iter().any(|m| other.iter().any(|other| lists(*m, *other)));
+    for (side, other) in sides.iter().flat_map(|side| std::iter::repeat(side).zip(sides)) {
+        let [own, others] = [side, other].map(|side| side.machines(site));
+        let mut pairs = own.iter().flat_map(|m| std::iter::repeat(m).zip(&others));
+        let Some((m, listed)) = pairs.find(|(m, listed)| own != others && lists(**m, **listed)) else {
+            continue;
+        };
         require!(
             "report",
             "split-is-reported",
-            !have_met || (reports(side) && reports(other)),
-            "the machines {side:?} and {other:?} do not both report their split"
+            reports(other) && (reports(side) || cluster_id(*m) != cluster_id(*listed)),
+            "the machines {own:?} and {others:?} do not report their split"
         );
     }
     Ok(())

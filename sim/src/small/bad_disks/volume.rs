@@ -212,10 +212,7 @@ pub fn shrink_to(site: &mut Site<'_>, last: usize) -> Outcome {
         site.cluster.machine_mut(last).flags.is_forced = true;
         site.start(last)?;
     } else {
-        for m in others {
-            operator::remove(site, m)?;
-            site.pass(5 * SECOND)?;
-        }
+        others.into_iter().try_for_each(|m| operator::shrink_by(site, m))?;
     }
     site.pass(5 * SECOND)
 }
