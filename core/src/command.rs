@@ -120,8 +120,10 @@ mod kind {
     pub const DOWNGRADE_SET: u8 = 11;
     pub const STATE_VERSION_SET: u8 = 12;
     pub const AUTHENTICATE: u8 = 13;
-    // 14 to 29 belong to `AuthChange`; of these, 18 (UserGet), 22 (UserList), 25 (RoleGet), 28 (RoleList) and 29
-    // (AuthStatus) are reserved.
+    /// The range of `AuthChange`. In it, 18 (UserGet), 22 (UserList), 25 (RoleGet), 28 (RoleList) and 29 (AuthStatus)
+    /// are reserved.
+    pub const FIRST_AUTH: u8 = 14;
+    pub const LAST_AUTH: u8 = 29;
     /// Not LEASE_REVOKE as in etcd, because expiry is checked differently from a client's request.
     pub const LEASE_EXPIRE: u8 = 30;
 }
@@ -178,9 +180,12 @@ impl Command {
         }
     }
 
-    /// Whether an entry has a command with which a client can change keys.
+    /// Whether an entry has a command with which a client can change keys, users or roles.
     pub(crate) fn is_write(bytes: &[u8]) -> bool {
-        matches!(kind_of(bytes), Some(kind::PUT | kind::DELETE_RANGE | kind::TXN))
+        matches!(
+            kind_of(bytes),
+            Some(kind::PUT | kind::DELETE_RANGE | kind::TXN | kind::FIRST_AUTH..=kind::LAST_AUTH)
+        )
     }
 
     /// Decodes an entry only if it is of a kind with which a run or a history begins.

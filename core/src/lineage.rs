@@ -67,7 +67,7 @@ pub struct Leadership {
     pub revision: Revision,
 }
 
-/// The last change of a key by a client. The default stands for none.
+/// The last change of a key, user or role by a client. The default stands for none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LastChange {
     /// Its entry, or a later one of the same leadership.
@@ -200,7 +200,7 @@ impl Lineage {
     }
 
     /// Whether the log with this lineage has made its last change without the one with `other`, after that one began.
-    /// Only two logs that never had a common leader need their clocks for that.
+    /// Only two logs that never had a common leader need their clocks for that. An excerpt cannot rule it out.
     pub(crate) fn has_changed_apart_from(&self, other: &Lineage, change: LastChange) -> bool {
         let is_inherited =
             self.iter().any(|it| it.index > change.index && it.claim.cause != ClaimCause::Election);
@@ -210,7 +210,18 @@ impl Lineage {
 
         let is_related = self.iter().any(|own| other.id_at(own.index) == Some(own.claim.id));
         let began_ms = other.iter().map(|it| it.claim.unix_ms).find(|unix_ms| *unix_ms > 0);
-        is_related || began_ms.is_some_and(|began_ms| change.unix_ms >= began_ms)
+        let is_excerpt = other.lacks_oldest && other.leaderships.len() < LEADERSHIPS_MAX;
+        is_related || is_excerpt || began_ms.is_some_and(|began_ms| change.unix_ms >= began_ms)
+    }
+
+    /// The last entry, up to `applied`, of the last leadership with this property.
+    pub(crate) fn end_of(
+        &self,
+        is_meant: impl Fn(&Leadership) -> bool,
+        applied: LogIndex,
+    ) -> Option<LogIndex> {
+        let at = self.leaderships.iter().rposition(is_meant)?;
+        Some(self.leaderships.get(at + 1).map_or(applied, |next| LogIndex(next.index.0 - 1)))
     }
 
     /// When the cluster of the last forced start has begun to work, if that is known.
@@ -334,6 +345,10 @@ mod tests {
         let fork = with(lineage(1), 15, ClaimCause::Election);
         assert!(!lineage(2).has_changed_apart_from(&fork, change(14, 900)));
         assert!(lineage(2).has_changed_apart_from(&fork, change(15, 0)), "no clock matters");
+        assert!(
+            lineage(2).has_changed_apart_from(&fork.since(LogIndex(15)), change(15, 0)),
+            "nor the part sent"
+        );
 
         let stranger = with(Lineage::default(), 5, ClaimCause::Election);
         assert!(!lineage(2).has_changed_apart_from(&stranger, change(25, 499)));

@@ -67,8 +67,8 @@ impl Stamps {
         self.revisions.get(revision).map(|row| self.of_row(row))
     }
 
-    /// The last change that a client has requested, unless revisions were skipped since. So that the search stays short,
-    /// a long series of expiries counts as one.
+    /// The last change that a client has requested, unless revisions were skipped since. A long series of expiries
+    /// counts as one, so that the search stays short.
     pub(crate) fn last_requested(&self, current: Revision) -> Option<Row> {
         const EXPIRIES_MAX: i64 = 4096;
         let is_requested = |row: &Row| !matches!(row.author.cause, Cause::Expiry(_));
@@ -78,6 +78,16 @@ impl Stamps {
             self.revisions.rows_from(oldest).filter(|row| is_requested(row) || row.revision == oldest).last()
         };
         self.revisions.get(current).filter(is_requested).or_else(search)
+    }
+
+    /// When a user or a role was last changed.
+    pub(crate) fn last_auth_change_ms(&self) -> Option<i64> {
+        let is_of_auth = |number: &u64| {
+            self.administration
+                .get(*number, &self.clock)
+                .is_some_and(|it| !it.operation.starts_with("member"))
+        };
+        self.administration.logged_ms(self.administration.numbers().rfind(is_of_auth)?)
     }
 
     pub(crate) fn of_row(&self, Row { revision, unix_ms, author }: Row) -> Stamp {

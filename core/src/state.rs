@@ -149,14 +149,18 @@ impl State {
         skips
     }
 
+    /// A change from before the lineage counts as none.
     pub(crate) fn last_change(&self) -> LastChange {
-        let Some(row) = self.kv.stamps.last_requested(self.kv.current()) else {
-            return LastChange::default();
-        };
-
-        let next = self.lineage.iter().find(|leadership| leadership.revision >= row.revision);
-        let index = next.map_or(self.applied, |next| LogIndex(next.index.0.saturating_sub(1)));
-        LastChange { index, unix_ms: row.unix_ms }
+        let stamps = &self.kv.stamps;
+        let of_key = stamps.last_requested(self.kv.current()).and_then(|row| {
+            let index = self.lineage.end_of(|it| it.revision < row.revision, self.applied)?;
+            Some(LastChange { index, unix_ms: row.unix_ms })
+        });
+        let of_users = stamps.last_auth_change_ms().and_then(|unix_ms| {
+            let index = self.lineage.end_of(|it| (1..=unix_ms).contains(&it.claim.unix_ms), self.applied)?;
+            Some(LastChange { index, unix_ms })
+        });
+        of_key.max(of_users).unwrap_or_default()
     }
 
     /// Frees the keys and the leases.

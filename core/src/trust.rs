@@ -76,7 +76,7 @@ pub(crate) struct Trust {
     has_explained: bool,
     peers: BTreeMap<MemberId, Peer>,
     refusals: BTreeMap<MemberId, Refusal>,
-    /// The last member of a working cluster with another id that has tried to connect.
+    /// The last member of a cluster with another id that has tried to connect.
     other_cluster: Option<Refusal>,
     hearings: Hearings,
     /// The revision at which this run began to serve clients, and the number of changes of users and members by then.
@@ -279,7 +279,7 @@ impl Trust {
         if self.ledger.current.cause() == Some(DoubtCause::DifferentData) {
             return Verdict::Stop(self.stop_for_good(DoubtCause::DifferentData, Reason::DifferentData));
         }
-        if let Some(grounds) = self.grounds_of_duplicate(own) {
+        if let Some(grounds) = self.grounds_of_duplicate(own).or_else(|| self.grounds_of_other_cluster(own)) {
             return Verdict::Stop(grounds);
         }
         if let Some(verdict) = self.verdict_of_refusals(own) {

@@ -122,8 +122,8 @@ fn forced_member_is_not_outvoted_by_strangers() {
 /// Each finds a planted bug that needs some hundred seeds of its world. A changed script needs new ones.
 #[test]
 fn seeds_of_rare_bugs_pass() {
-    for (bug, seed) in [("H41", 0x4881_f259_8c5f_d8e1), ("H42", 0x56d5_d48d_f0bf_3761)] {
-        let (result, _) = run_small(SmallWorld::Forks, seed, false);
+    for (bug, seed) in [("H48", 0x0874_ecd1_2ec7_d062), ("H49", 0xb8a1_8689_6846_e9a7)] {
+        let (result, _) = run_small(SmallWorld::Splits, seed, false);
         result.unwrap_or_else(|failure| panic!("the seed of {bug}: {failure}"));
     }
 }

@@ -67,6 +67,44 @@ fn damaged_or_empty_member_returns_with_its_usual_flags_even_after_interruptions
     assert!(!dir.join("removed").exists());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn force_flag_that_has_stayed_in_the_settings_is_named() {
+    const LAX: &str = "--strict-reconfig-check=false";
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[LAX]);
+    let forced = &mut cluster.members[0];
+    forced.terminate();
+    forced.set_flags(&[LAX, "--force-new-cluster"]);
+    forced.spawn();
+    forced.wait_ready();
+
+    for _ in 0..2 {
+        let mut member = cluster.new_member();
+        cluster.add(&member, false).await;
+        let all = format!("{},{}={}", cluster.initial_cluster(), member.name(), member.peer_url());
+        member.bootstrap(&["--initial-cluster", &all, "--initial-cluster-state=existing"]);
+        member.set_flags(&[LAX]);
+        member.spawn();
+        member.wait_ready();
+        cluster.members.push(member);
+    }
+
+    cluster.members[0].terminate();
+    let dir = format!("--data-dir={}", cluster.members[0].directory().display());
+    cluster.ctl(&["member", "replace", cluster.members[0].name(), "--wait=0s", &dir]);
+
+    let forced = &mut cluster.members[0];
+    forced.spawn();
+    assert!(!forced.wait_end().success());
+    assert!(
+        forced.log_tail().contains("--force-new-cluster is still in its settings"),
+        "{}",
+        forced.log_tail()
+    );
+    forced.set_flags(&[LAX]);
+    forced.spawn();
+    forced.wait_ready();
+}
+
 #[test]
 fn nothing_is_changed_for_a_wrong_directory_or_without_a_majority() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 5, &[]);

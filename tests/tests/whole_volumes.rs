@@ -7,7 +7,7 @@ use std::process::Command;
 
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
-use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::process::{Program, Server, built, http_get, run_ctl};
 use holdfast_tests::wait::{until, until_logged};
 
 use crate::members_file::three_hosts;
@@ -103,8 +103,41 @@ async fn learner_with_the_newest_copy_holds_up_no_election_and_keeps_its_data() 
     cluster.members.iter_mut().for_each(Server::wait_ready);
     put(&cluster.members[0], "after").await;
 
-    assert!(!learner.wait_end().success());
-    assert!(learner.log_tail().contains("keep this directory"), "{}", learner.log_tail());
+    until_logged(&learner, &["work without this member", "keep all directories"]).await;
+    until_logged(&cluster.members[0], &["split brain"]).await;
+    let page = http_get(cluster.members[0].client_port, "/metrics").expect("it serves metrics");
+    assert!(page.contains("holdfast_split_brain_members 1"), "{page}");
+}
+
+#[tokio::test]
+async fn cluster_with_another_id_stops_a_lone_member_only_if_that_is_empty() {
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, STEADY);
+    let (emptied, others) = cluster.members.split_first_mut().expect("there are three");
+
+    emptied.bootstrap(&["--initial-cluster", &format!("{}={}", emptied.name(), emptied.peer_url())]);
+
+    for is_written in [false, true] {
+        emptied.kill();
+        others.iter_mut().for_each(Server::kill);
+        fs::remove_dir_all(emptied.directory()).expect("scratch is writable");
+        emptied.spawn();
+        emptied.wait_ready();
+        if is_written {
+            put(emptied, "key").await;
+        }
+
+        others.iter_mut().for_each(Server::spawn);
+        if !is_written {
+            assert!(!emptied.wait_end().success());
+            assert!(emptied.log_tail().contains("has the right data"), "{}", emptied.log_tail());
+        }
+    }
+    until("the split is in the metric", async || {
+        http_get(emptied.client_port, "/metrics")
+            .is_some_and(|it| it.contains("holdfast_split_brain_members 1"))
+    })
+    .await;
+    assert!(has(emptied, "key").await);
 }
 
 #[tokio::test]

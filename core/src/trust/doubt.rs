@@ -155,7 +155,7 @@ impl Trust {
         is_whole_start && self.other_voters(own).iter().any(is_late)
     }
 
-    /// After a restore, the clocks decide the next revision. If they are divided, a voter that is late can break the tie.
+    /// After a restore, the clocks decide the next revision. If they are divided, a late voter can break the tie.
     fn awaits_another_clock(&self, own: Own<'_>) -> bool {
         if !own.consensus.lineage().awaits_skip() || self.ticks >= self.ticks_in(TIE_NS) {
             return false;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::hearings::Hearing;
 use super::{Own, Peer, Processes, Trust};
-use crate::base::{LogIndex, Lsn, MemberId};
+use crate::base::{LogIndex, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
-use crate::ledger::{DoubtCause, Sighting};
+use crate::ledger::DoubtCause;
 use crate::lineage::{ClaimCause, LastChange};
 use crate::raft::BOOTSTRAP_TERM;
 use crate::seen::HistoryId;
@@ -172,7 +172,6 @@ impl Trust {
             return None;
         }
         self.refusals.remove(&from);
-        self.recall_first_runs(&other);
         for &(member, run) in &other.differing_runs {
             if (member, run) == (self.settings.id, own_run) {
                 self.begin_doubt(DoubtCause::DifferentData);
@@ -212,23 +211,6 @@ impl Trust {
             peer.is_provisional = mine.history.and(other.history).is_none();
             peer.latest = other;
             peer.latest_tick = now.tick;
-        }
-    }
-
-    /// A member without a ledger could not tell its cluster from another one with the same ids, and would connect the
-    /// two. So it takes the first runs of all members from the first one that it accepts.
-    fn recall_first_runs(&mut self, other: &Introduction) {
-        let ledger = &mut self.ledger.current;
-        if ledger.first_run != 0 {
-            return;
-        }
-
-        ledger.first_run = other.of_receiver.sighting.first_run;
-        for &(member, first_run) in &other.first_runs {
-            if member != ledger.owner && self.origin.members.get(member).is_some() {
-                let sighting = Sighting { first_run, run: first_run, frame: Lsn(1) };
-                ledger.sightings.entry(member).or_insert(sighting);
-            }
         }
     }
 

@@ -76,12 +76,7 @@ impl Trust {
     }
 
     pub(super) fn grounds_of_claim(&self, own: Own<'_>) -> Option<Grounds> {
-        // A cluster gets another id by a restore. The flags of its first member still found the old one.
-        let is_new = self.history(own).unwrap_or_default().count() == 0;
-        let other_cluster = self.other_cluster.as_ref();
-        let restored = other_cluster.filter(|it| is_new && !self.has_written_without(own, &it.introduction));
-
-        let claim = self.refusals.values().find(|refusal| self.is_claimed_by(own, refusal)).or(restored)?;
+        let claim = self.refusals.values().find(|refusal| self.is_claimed_by(own, refusal))?;
         let by = self.named(own, claim.introduction.from);
         Some(Grounds::new(Reason::Claimed { by: by.clone() }, Remedy::Choose(by)))
     }

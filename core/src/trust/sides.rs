@@ -5,14 +5,14 @@
 use super::{Own, Refusal, Trust};
 use crate::introduction::{Introduction, Objection};
 use crate::lineage::LastChange;
-use crate::verdict::{Named, Refused};
+use crate::verdict::{Grounds, Named, Reason, Refused, Remedy};
 
 impl Trust {
     pub fn last_change(&self, own: Own<'_>) -> LastChange {
         own.state.last_change().max(self.origin.last_write)
     }
 
-    /// Whether a client has changed a key in this member's log since the cluster of `other` began.
+    /// Whether a client has changed a key or user in this member's log since the cluster of `other` began.
     pub(super) fn has_written_without(&self, own: Own<'_>, other: &Introduction) -> bool {
         let change = self.last_change(own);
         let unix_ms = other.time_there(change.unix_ms, own.wall_ms);
@@ -47,16 +47,33 @@ impl Trust {
         })
     }
 
-    fn all_refusals(&self) -> impl Iterator<Item = &Refusal> {
+    pub(super) fn all_refusals(&self) -> impl Iterator<Item = &Refusal> {
         self.refusals.values().chain(&self.other_cluster)
     }
 
     /// A member with another cluster id expects one of its own at this address. Its ids mean nothing here.
     pub(super) fn on_other_cluster(&mut self, introduction: Introduction) {
-        if introduction.has_leader {
+        if introduction.has_leader || introduction.last_change != LastChange::default() {
             let objection = Objection::OtherHistory;
             self.other_cluster =
                 Some(Refusal { objection, introduction, tick: self.ticks, may_be_late: false });
         }
+    }
+
+    /// A cluster gets another id by a restore, but the flags of its first member still found the old one. So a lone
+    /// member that has never been written to stops for a working cluster that expects a member at its address.
+    pub(super) fn grounds_of_other_cluster(&self, own: Own<'_>) -> Option<Grounds> {
+        let Refusal { objection, introduction: other, .. } = self.other_cluster.as_ref()?;
+        let is_empty = own.state.kv.revision() <= 1 && self.last_change(own) == LastChange::default();
+        let is_new = self.origin.members.iter().count() == 1 && own.state.members.iter().count() <= 1;
+        if !other.has_leader || !is_empty || !is_new {
+            return None;
+        }
+
+        let by = self.named(own, other.from);
+        Some(Grounds::new(
+            Reason::Outvoted { by: vec![by.clone()], objection: *objection },
+            Remedy::Choose(by),
+        ))
     }
 }

@@ -56,7 +56,7 @@ impl Trust {
         }
 
         // A forced start beside a working cluster would add a second one.
-        let mut refused = self.refusals.values().map(|refusal| &refusal.introduction);
+        let mut refused = self.all_refusals().map(|refusal| &refusal.introduction);
         match refused.find(|other| other.has_leader) {
             Some(other) => Some(Remedy::Choose(self.named(own, other.from))),
             None => self.newest_present(own).map(Remedy::Force),

@@ -22,7 +22,7 @@ pub(super) const OLDER_COPY: &str = "an older copy of its directory";
 type Course = fn(&mut Site<'_>) -> Outcome;
 
 /// Each with its weight, its number of voters and its name. In the heavy ones, few runs reach the moment that matters.
-const COURSES: [(u32, usize, &str, Course); 20] = [
+const COURSES: [(u32, usize, &str, Course); 21] = [
     (4, 3, "forget an election", forget_an_election),
     (1, 3, "found again without the survivor", found_again_without_the_survivor),
     (1, 3, "serve alone unnoticed", serve_alone_unnoticed),
@@ -38,6 +38,7 @@ const COURSES: [(u32, usize, &str, Course); 20] = [
     (4, 3, "meet after a distant fork", far_apart::meet_after_a_distant_fork),
     (2, 3, "meet copies from before the growth late", far_apart::meet_copies_from_before_the_growth_late),
     (1, 3, "forget the force flag", far_apart::forget_the_force_flag),
+    (1, 3, "force by mistake during an outage", far_apart::force_by_mistake_during_an_outage),
     (1, 3, "restore twice with a wrong clock", far_apart::restore_twice_with_a_wrong_clock),
     (3, 3, "have other keys", other_keys::have_other_keys),
     (1, 3, "outvote other keys while lagging", other_keys::outvote_other_keys_while_lagging),

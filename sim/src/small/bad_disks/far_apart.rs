@@ -10,7 +10,7 @@ use super::mishap::{directory_of_other_cluster, identity_of};
 use super::operator;
 use super::site::{RECOVERY_NS, Site};
 use super::splits::{highest_revision, put};
-use super::story::{found_cluster, read_all, shuffled, wait_for_all, write};
+use super::story::{check_intact_members, found_cluster, read_all, shuffled, wait_for_all, write};
 use crate::plan::SECOND;
 use crate::small::{Outcome, require};
 use crate::world::boot::bootstrap;
@@ -112,6 +112,20 @@ pub fn forget_the_force_flag(site: &mut Site<'_>) -> Outcome {
     site.start_all([1, 2])?;
     site.pass_until(RECOVERY_NS, |site| site.follows(0))?;
     read_all(site, 0)
+}
+
+/// Nobody uses the forced member. It must not stop the others, although they return one by one.
+pub fn force_by_mistake_during_an_outage(site: &mut Site<'_>) -> Outcome {
+    found_cluster(site, false)?;
+    site.machines().for_each(|m| site.cluster.lose_power(m));
+    site.cluster.mark_bad(0);
+    site.cluster.machine_mut(0).flags.is_forced = true;
+
+    for m in site.machines() {
+        site.start(m)?;
+        site.pass(10 * SECOND)?;
+    }
+    check_intact_members(site)
 }
 
 /// One backup is restored twice. Each time, one clock is a year off. Revisions must rise all the same.
