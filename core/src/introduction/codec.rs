@@ -111,7 +111,7 @@ impl Introduction {
             introduction.exchange = Some(Exchange { number, echoes });
             introduction.logged_ms = d.i64()?;
             introduction.wall_ms = d.i64()?;
-            introduction.cluster_id = Some(ClusterId(d.u64()?));
+            introduction.cluster_id = Some(ClusterId(d.u64()?)).filter(|id| id.0 != 0);
             introduction.last_change = LastChange { index: LogIndex(d.u64()?), unix_ms: d.i64()? };
             introduction.lineage = Lineage::decode(d)?;
             introduction.differing_runs = decode_runs(d)?;
