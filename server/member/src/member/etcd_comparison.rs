@@ -37,6 +37,10 @@ use crate::metrics::Metrics;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// The first comparison may precede the connections to etcd. Clients wait while it is repeated, so often and so soon.
+const FIRST_ATTEMPTS: u32 = 10;
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+
 /// Pause between two looks at a member that has not applied an entry yet.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -153,28 +157,47 @@ impl EtcdComparison {
                 "this member lists other members than etcd, and does not lead; --max-learners must be that of etcd"
             );
         }
+
         self.compare_keys().await;
-        let difference = match self.findings.keys {
+        for _ in 1..FIRST_ATTEMPTS {
+            if !is_first || self.findings.equality != Some(Equality::Unknown) {
+                break;
+            }
+            sleep(FIRST_PAUSE).await;
+            self.compare_keys().await;
+        }
+        self.tell_node(match self.findings.keys {
             Finding::Different => Some(EtcdDifference::Data),
             _ => is_lasting.then_some(EtcdDifference::Members),
-        };
+        });
+
+        self.peers.offer_comparisons(&self.core_handle, self.findings.keys == Finding::Equal);
+        self.compare_users(is_first).await;
+        self.publish();
+    }
+
+    fn tell_node(&mut self, difference: Option<EtcdDifference>) {
         if std::mem::replace(&mut self.findings.difference, difference) != difference
             && let Some(events) = self.events.upgrade()
         {
             // The core loop may have ended.
             events.send(WorkerEvent::Input(Input::ComparedWithEtcd(difference))).ok();
         }
-        self.peers.offer_comparisons(&self.core_handle, self.findings.keys == Finding::Equal);
-        self.compare_users(is_first).await;
-        self.publish();
     }
 
     async fn compare_keys(&mut self) {
         let Some(status) = status(&self.core_handle).await else { return };
-        let Findings { keys, first_equal, equality, .. } = &mut self.findings;
-        let before = *keys;
+        let before = self.findings.keys;
         let compacted = self.metrics.store.compact_revision.get();
         let outcome = self.keys.compare(&status, compacted, before == Finding::Equal).await;
+
+        // The node refuses clients before the log says so, and before the file is written.
+        let is_equal = matches!(outcome, KeysOutcome::Equal { .. });
+        if matches!(outcome, KeysOutcome::Different { .. }) || (before == Finding::Different && !is_equal) {
+            self.tell_node(Some(EtcdDifference::Data));
+        }
+
+        let Findings { keys, first_equal, equality, .. } = &mut self.findings;
         *equality = Some(match (outcome, before) {
             (KeysOutcome::Equal { revision }, _) => {
                 if first_equal.is_none() {
