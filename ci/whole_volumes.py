@@ -83,12 +83,14 @@ def judge_learner(cluster: Cluster, learner: int) -> str:
     key = key_of_copy(learner)
     wait_for(PATIENCE_S, lambda: not cluster.is_running(learner) or cluster.has_applied(learner, AFTERWARDS))
 
+    is_kept = any(key in path.read_bytes() for path in cluster.directory(learner).glob("member/wal/*.wal"))
     if not cluster.is_running(learner):
-        is_kept = any(key in path.read_bytes() for path in cluster.directory(learner).glob("member/wal/*.wal"))
         return "the learner stops with its data" if is_kept else "the learner stops without its data"
     if cluster.has_applied(learner, key) and cluster.has_key(VOTERS[0], key) is False:
         return "**the learner differs**"
-    return "the learner follows" if cluster.has_applied(learner, AFTERWARDS) else "the learner does not follow"
+    if cluster.has_applied(learner, AFTERWARDS):
+        return "the learner follows"
+    return "the learner waits with its data" if is_kept else "the learner waits without its data"
 
 
 def restore_cold_copies(cluster: Cluster) -> str:
