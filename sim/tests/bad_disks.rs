@@ -108,6 +108,13 @@ fn member_stops_for_no_wrong_witness() {
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// After a restore, two members have waited for too long for the clock of the third.
+#[test]
+fn majority_serves_soon_after_a_restore() {
+    let (result, _) = run_plan(draw(0xdbc1_bedb_13cb_3eb3, Profile::FromEtcd, Some(3)), false);
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 /// One in twenty of these seeds finds the planted bug H43.
 #[test]
 fn forced_member_is_not_outvoted_by_strangers() {

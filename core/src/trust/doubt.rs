@@ -28,9 +28,10 @@ const TORN_ELECTIONS: u64 = 10;
 /// Election timeouts in which the voter with the newest log can win, before any other may.
 const HEAD_START_ELECTIONS: u64 = 3;
 
-/// Clocks disagree if they differ by more than this. Restored members then wait so long for a further one.
+/// Clocks disagree if they differ by more than this. Restored members then wait for a further one, for so many
+/// election timeouts.
 const CLOCKS_APART_MS: u64 = 10_000;
-const TIE_NS: u64 = 30_000_000_000;
+const TIE_ELECTIONS: u64 = 10;
 
 /// How far this run has come with its doubt.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -157,7 +158,9 @@ impl Trust {
 
     /// After a restore, the clocks decide the next revision. If they are divided, a late voter can break the tie.
     fn awaits_another_clock(&self, own: Own<'_>) -> bool {
-        if !own.consensus.lineage().awaits_skip() || self.ticks >= self.ticks_in(TIE_NS) {
+        if !own.consensus.lineage().awaits_skip()
+            || self.ticks >= TIE_ELECTIONS * self.settings.election_ticks
+        {
             return false;
         }
         let [lower_ms, upper_ms] = self.middle_clocks_ms(own.wall_ms);
