@@ -62,16 +62,12 @@ impl Checks {
         run.is_some_and(|run| *run < machines[m].directory.runs_before_wipe)
     }
 
-    /// Whether `m` is recovering, and was accepted for long enough that `witness` has logged a proposal of a new run.
+    /// Whether `m` is recovering, and was accepted for long enough that `witness` has logged a proposal of its new run.
     fn knows_recovering_run(&self, machines: &Machines, witness: usize, m: usize) -> bool {
         let node = &machines[m].process.as_ref().expect("it is running").node;
         let entries = self.logs[witness].entries.iter();
         let mut ids = entries.filter_map(|entry| Some(Command::decode(entry.data.clone()).ok()?.header.id));
-        let is_new = |epoch| {
-            let run = self.epochs.get(&(m, epoch));
-            epoch == node.epoch() || run.is_some_and(|run| *run >= machines[m].directory.runs_before_wipe)
-        };
-        node.is_in_doubt() && ids.any(|id| id.member == node.id() && is_new(id.epoch))
+        node.is_in_doubt() && ids.any(|id| id.member == node.id() && id.epoch == node.epoch())
     }
 
     /// Checks the result of an introduction of `from` to `to`: a witness refuses a wiped member, and no other one is
